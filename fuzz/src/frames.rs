@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use skerry_channel::call::SyncCall;
 use skerry_channel::change::Change;
 use skerry_channel::envelope::{AnswerAdditions, Envelope, RequestAdditions};
 use skerry_channel::frame;
@@ -49,8 +50,9 @@ fn check_frame(frame: &[u8], inflated: usize) {
     };
     pushes.iter().flat_map(|push| &push.changes).for_each(|change| check_change(change));
     check_message::<Answer, AnswerAdditions>(frame, inflated);
-    let report = frame::decode::<Envelope<Request, RequestAdditions>>(frame).ok().and_then(|request| request.with.work);
-    for (_, work) in report.iter().flat_map(|report| &report.offers).filter(|(_, work)| work.check().is_ok()) {
+    let call = within_memory(MEMORY_BYTES_MAX + MEMORY_FACTOR_MAX * inflated, || frame::decode::<SyncCall>(frame));
+    let Ok(SyncCall::Offer { report, .. }) = call else { return };
+    for (_, work) in report.offers.iter().filter(|(_, work)| work.check().is_ok()) {
         assert!(work.writes.iter().all(|write| write.result().is_ok()), "checked work can be listed");
         assert!(skerry_model::cbor::encode(work).len() <= work.bytes(), "its size is not underestimated");
     }

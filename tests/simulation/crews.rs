@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::panic::catch_unwind;
 
-use skerry_host::shard::mistake::FurtherMistake::{self, *};
+use skerry_host::shard::mistake::SharedMistake::{self, *};
 use skerry_host::telemetry::logs;
 use skerry_tests::simulation::faults::FaultKind;
 use skerry_tests::simulation::features::Features;
@@ -21,15 +21,15 @@ fn live(seed: u64) -> Result<Report, Box<Failure>> {
 }
 
 /// Each mistake must fail a seed that passes without it. The product's own assertions count too. SKERRY_MISTAKE selects one.
-fn find(mistakes: &[FurtherMistake]) {
+fn find(mistakes: &[SharedMistake]) {
     let mut missed = Vec::new();
     let only = std::env::var("SKERRY_MISTAKE").ok();
     for &mistake in mistakes.iter().filter(|it| only.as_ref().is_none_or(|only| *only == format!("{it:?}"))) {
-        FurtherMistake::make_on_this_thread(Some(mistake));
+        SharedMistake::make_on_this_thread(Some(mistake));
         let fails =
             |seed| catch_unwind(|| live(seed).err().map(|it| it.what)).unwrap_or(Some("an assertion".to_owned()));
         let found = (1..=SEEDS).find_map(|seed| Some((seed, fails(seed)?)));
-        FurtherMistake::make_on_this_thread(None);
+        SharedMistake::make_on_this_thread(None);
         let Some((seed, what)) = found else {
             missed.push(mistake);
             continue;

@@ -2,10 +2,15 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use serde_json::{Value, json};
 use skerry_api::documents::Documents;
 use skerry_host::node::Reads;
+use skerry_host::shard::keys::attachment::{self, FileChange, FileState, StoredFile, Upload};
+use skerry_host::shard::log_effect::RepeatableEffect;
+use skerry_model::attachment::PartList;
 use skerry_model::request::{Address, Consistency};
+use skerry_model::{Scn, VersionId};
 use skerry_tests::simulation::faults::Flaw;
 use skerry_tests::simulation::{Setup, World};
 
@@ -49,4 +54,43 @@ fn a_deposed_leader_votes_only_after_its_grants_have_ended() {
         world.put(candidate, SOON, address(), &json!({ "value": 2 })).unwrap().unwrap().unwrap();
         assert_eq!(read(&mut world, reader), None, "seed {seed}");
     }
+}
+
+/// The follower has a slow disk, so it applies the record of the file long after the acknowledgement.
+#[test]
+fn a_follower_with_a_grant_sees_an_acknowledged_file() {
+    let mut world = World::new(&Setup { reads: Reads::Grants, ..Setup::small(1, 3, Flaw::None) });
+    world.start_all();
+    world.found().unwrap();
+    let leader = world.await_leader().unwrap();
+    let reader = (leader + 1) % 3;
+    world.put(leader, SOON, address(), &json!({ "value": 1 })).unwrap().unwrap().unwrap();
+    for _ in 0..40 {
+        read(&mut world, reader);
+        world.pass(MOMENT).unwrap();
+    }
+    world.machines[reader].disk_us = 500_000;
+    let file = world.call(leader, SOON, |services| async move {
+        let shard = services.node.shard_of(&address().collection, &address().key);
+        let list = PartList(Bytes::from_static(&[1; 32]));
+        let file = StoredFile {
+            document: (shard.state.catalog().collection(&address().collection).unwrap().id, address().key),
+            name: list.name(1).unwrap(),
+            list,
+            upload: Upload { timeline: services.node.timeline(), began_ms: 0, random: 0 },
+            objects: vec![0],
+            state: FileState::InUse,
+            floor: VersionId::ZERO,
+            revision: Scn::ZERO,
+        };
+        services.node.log(shard, RepeatableEffect::File(Box::new(FileChange::Put(file.clone())))).await.unwrap();
+        file
+    });
+    let StoredFile { document, name, .. } = file.unwrap().unwrap();
+    let row = world.call(reader, SOON, move |services| async move {
+        let shard = services.node.shard_of(&address().collection, &address().key);
+        services.node.be_current(shard, Some(&address())).await.unwrap();
+        attachment::read(&shard.state.store(), &document, &name).unwrap()
+    });
+    assert!(row.unwrap().unwrap().is_some());
 }

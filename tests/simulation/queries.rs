@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use skerry_host::shard::mistake::{FurtherMistake, Mistake};
+use skerry_host::shard::mistake::{Mistake, SharedMistake};
 use skerry_tests::simulation::{self, Setup};
 
 const SEEDS: u64 = 60;
@@ -50,5 +50,5 @@ fn live_queries_must_hear_of_deletes() {
 
 #[test]
 fn edges_must_get_the_versions_of_one_cut() {
-    find_with(FurtherMistake::make_on_this_thread, FurtherMistake::EdgesGetHeads, 2, &["shows no single moment"]);
+    find_with(SharedMistake::make_on_this_thread, SharedMistake::EdgesGetHeads, 2, &["shows no single moment"]);
 }

@@ -9,10 +9,10 @@ use indicatif::ProgressBar;
 use skerry_api::bodies::{self, NewMember, Replacement, Transfer};
 use skerry_api::cli::{Output, Table, patiently};
 use skerry_api::client::{self, Client};
+use skerry_model::compat::reason::Reason;
 use skerry_model::{CollectionName, NodeId, Origin, ShardId};
 
 use super::certificates::{self, Certificates};
-use crate::node::members::answer_of_removed;
 
 /// Time between two requests for the state of the cluster while a change is in progress.
 const LOOK_EVERY: Duration = Duration::from_millis(300);
@@ -176,7 +176,7 @@ impl Cluster {
 
 /// A command may ask the very node that it removes. The command has succeeded when this node answers that it has left.
 fn done_if_removed(node: NodeId, outcome: Result<(), Error>) -> Result<(), Error> {
-    let has_left = |error: &client::Error| error.problem().is_some_and(|it| it.detail == answer_of_removed(node));
+    let has_left = |error: &client::Error| error.problem().and_then(Reason::of) == Some(Reason::NodeRemoved(node));
     match outcome {
         Err(Error::Client(error)) if has_left(&error) => Ok(()),
         outcome => outcome,

@@ -19,6 +19,7 @@ use futures::stream::{self, StreamExt};
 use hyper::body::{Frame, SizeHint};
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
+use skerry_channel::authority::{Authority, Scope, Signature};
 use skerry_channel::rights::{Right, Rights};
 use skerry_channel::subscription::Entry;
 use skerry_channel::token::{TokenHash, TokenId};
@@ -146,31 +147,41 @@ impl Principal {
     /// The name and the roles that a write rule sees.
     #[doc(hidden)]
     #[must_use]
-    pub fn signature(&self) -> User {
+    pub fn signature(&self) -> Signature {
         match &self.proof {
-            Proof::Operator | Proof::Session { token: None, .. } => User::operator(),
-            Proof::User(proof) => User::signature(proof.user.as_str(), &self.rights),
+            Proof::Operator | Proof::Session { token: None, .. } => Signature::operator(),
+            Proof::User(proof) => Signature::new(proof.user.as_str(), &self.rights),
             // Rules name tokens, whereas their ids change with each new secret.
             Proof::Token(_) | Proof::Session { .. } => {
-                User::signature(self.name.trim_start_matches("the ").trim_end_matches(" in the console"), &self.rights)
+                Signature::new(self.name.trim_start_matches("the ").trim_end_matches(" in the console"), &self.rights)
             }
-            Proof::Nothing | Proof::Edge(_) | Proof::Cluster(_) => User::signature(&self.owner_name(), &self.rights),
+            Proof::Nothing | Proof::Edge(_) | Proof::Cluster(_) => Signature::new(&self.owner_name(), &self.rights),
         }
     }
 
-    /// The rights, if some of them depend on the content of documents.
+    /// For a request whose route has checked the keys.
     #[doc(hidden)]
     #[must_use]
-    pub fn selectors(&self) -> Option<Arc<Rights>> {
-        self.rights.have_selectors().then(|| Arc::clone(&self.rights))
+    pub fn scope(&self) -> Scope {
+        Scope::of(&self.rights)
     }
 
-    /// The same, unless one right lets the sender read all documents with this prefix.
+    /// For a read of the documents with this prefix. One right may cover them all, whatever selectors the others have.
     #[doc(hidden)]
     #[must_use]
-    pub fn selectors_in(&self, collection: Option<&CollectionName>, prefix: &str) -> Option<Arc<Rights>> {
+    pub fn scope_in(&self, collection: Option<&CollectionName>, prefix: &str) -> Scope {
         let part = || collection.map(|collection| Entry { collection: collection.clone(), prefix: prefix.to_owned() });
-        self.selectors().filter(|rights| !rights.include(&Right::Read(part())))
+        match self.scope() {
+            Scope::ByContent(rights) if rights.include(&Right::Read(part())) => Scope::KeyChecked,
+            scope => scope,
+        }
+    }
+
+    /// For a write whose route has checked the keys.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn authority(&self) -> Authority {
+        Authority::Client { signature: self.signature(), scope: self.scope() }
     }
 
     /// A user of this machine, who may do everything.

@@ -17,7 +17,7 @@ use skerry_model::{CollectionName, Nonce, PluginDigest, PluginName, VersionId};
 use crate::bounded;
 use crate::limits::{OFFERS_MAX, REPORTED_TICKETS_MAX};
 use crate::message::{Answer, Request};
-use crate::refused::{WorkFate, WorkReport};
+use crate::refused::WorkFate;
 use crate::selection::Selection;
 use crate::subscription::Digest;
 use crate::user::User;
@@ -58,12 +58,6 @@ pub struct RequestAdditions {
     /// The [digest](crate::rights::Rights::digest) of the rights in the last welcome, unless it gave all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rights: Option<Digest>,
-    /// With this field, the rest of the pull says only who asks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub work: Option<Arc<WorkReport>>,
-    /// With this field too, the rest of the pull says only who asks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub inquiry: Option<Arc<Inquiry>>,
     /// The name and version of the edge's application.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app: Option<String>,
@@ -85,7 +79,7 @@ pub struct Inquiry {
     pub stubs: Vec<(Address, VersionId)>,
 }
 
-/// Only in a welcome, and in the answer to a pull that has additions.
+/// Only in a welcome, and in the response to an offer, an inquiry, or a pull that has additions.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct AnswerAdditions {
     /// What the edge shows after it has installed all batches.
@@ -162,10 +156,10 @@ impl<M, A: Default> From<M> for Envelope<M, A> {
 }
 
 #[derive(Serialize)]
-struct Extended<'a, M, A> {
+pub(crate) struct Extended<'a, M, A> {
     #[serde(flatten)]
-    message: &'a M,
-    with: &'a A,
+    pub(crate) message: &'a M,
+    pub(crate) with: &'a A,
 }
 
 impl Serialize for RequestEnvelope {

@@ -3,12 +3,17 @@
 
 #![allow(missing_docs, reason = "nobody else builds on this crate, and most names speak for themselves")]
 
+#[doc(hidden)]
+pub mod authority;
 pub mod automerge;
 mod bounded;
+#[doc(hidden)]
+pub mod call;
 pub mod change;
 pub mod checked;
 pub mod clock;
 mod compact;
+mod compat;
 mod compression;
 pub mod echo;
 #[cfg(not(target_family = "wasm"))]

@@ -6,7 +6,7 @@ use std::cell::Cell;
 /// The released `Mistake` of the core cannot grow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum FurtherMistake {
+pub enum SharedMistake {
     /// Edges get the newest version of each document, and not that of one cut.
     EdgesGetHeads,
     /// Refused work can be applied although its id is consumed.
@@ -50,10 +50,10 @@ pub enum FurtherMistake {
 }
 
 thread_local! {
-    static MADE: Cell<Option<FurtherMistake>> = const { Cell::new(None) };
+    static MADE: Cell<Option<SharedMistake>> = const { Cell::new(None) };
 }
 
-impl FurtherMistake {
+impl SharedMistake {
     /// Makes this mistake on this thread from now on, or no mistake. A simulated cluster runs on one thread.
     pub fn make_on_this_thread(mistake: Option<Self>) {
         MADE.set(mistake);

@@ -1,7 +1,7 @@
 //! Users, who sign in at the application's identity provider and send its JWTs (RFC 7519).
 
 use std::fmt;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
@@ -9,20 +9,17 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skerry_model::TokenName;
 
-use crate::rights::Rights;
+use crate::authority::OPERATOR;
+use crate::compat::signature;
 
 const OWNER_PREFIX: &str = "user ";
-/// Follows the name in a signature, and each of its roles. Neither can contain it.
-const SEPARATOR: char = '\u{1f}';
-const OPERATOR: &str = "operator";
 
 /// The name of an issuer and the claim `sub`, such as `app:alice`.
 ///
-/// From format 16 on, each write travels with a *signature* in this type: the name of its writer, who need not be a user, and the
-/// roles that a write rule sees.
+/// From format 16 on, the writer of a message or a version can also be another kind of sender, and carries its roles.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct User(Arc<str>);
+pub struct User(pub(crate) Arc<str>);
 
 impl User {
     #[must_use]
@@ -32,34 +29,7 @@ impl User {
 
     #[must_use]
     pub fn as_str(&self) -> &str {
-        self.0.split_once(SEPARATOR).map_or(&self.0, |(name, _)| name)
-    }
-
-    /// `name` is that of a user, or a kind of sender and its name, such as `token backend`.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn signature(name: &str, rights: &Rights) -> Self {
-        let mut text = String::new();
-        for part in [name].into_iter().chain(rights.roles()) {
-            text.push_str(part);
-            text.push(SEPARATOR);
-        }
-        Self(text.into())
-    }
-
-    /// The signature of somebody on the node's own machine.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn operator() -> Self {
-        static SIGNATURE: LazyLock<User> = LazyLock::new(|| User::signature(OPERATOR, &Rights::all()));
-        SIGNATURE.clone()
-    }
-
-    /// `None` if this is no signature.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn roles(&self) -> Option<Vec<String>> {
-        Some(self.0.split_once(SEPARATOR)?.1.split_terminator(SEPARATOR).map(str::to_owned).collect())
+        signature::name(self)
     }
 
     /// The user without roles. `None` for the signature of another kind of sender.
@@ -123,24 +93,5 @@ impl<'a> UserJwt<'a> {
     pub fn time_ms(&self, claim: &str) -> Option<u64> {
         let time = Duration::try_from_secs_f64(self.claims[claim].as_f64()?).ok()?;
         time.as_millis().try_into().ok()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_signature_has_the_name_and_the_roles_of_its_writer() {
-        let rights = Rights::of(["role:a b", "admin", "role:x:y"].map(|right| right.parse().unwrap()).into()).unwrap();
-        let (ann, token) = (User::signature("app:ann lee", &rights), User::signature("token a:b", &Rights::none()));
-        assert_eq!(
-            (ann.as_str(), ann.roles().unwrap()),
-            ("app:ann lee", ["a b", "admin", "x:y"].map(str::to_owned).into())
-        );
-        assert_eq!(ann.signed_in(), Some(User::new(&"app".parse().unwrap(), "ann lee")));
-        assert_eq!(ann.signed_in().unwrap().roles(), None);
-        assert_eq!((token.signed_in(), token.roles()), (None, Some(Vec::new())));
-        assert_eq!((User::operator().signed_in(), User::operator().stored()), (None, None));
     }
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use skerry_channel::envelope::{AnswerEnvelope, RequestEnvelope};
+use skerry_channel::call::SyncCall;
+use skerry_channel::envelope::AnswerEnvelope;
 use skerry_channel::frame;
 use skerry_channel::message::{Answer, Request};
 use skerry_model::{PluginDigest, PluginName};
@@ -212,12 +213,12 @@ impl CoreClient {
     /// one gets the same message, so the core may receive it twice.
     pub(crate) async fn exchange_envelope(
         &self,
-        request: RequestEnvelope,
+        request: SyncCall,
         waiting: Duration,
     ) -> Result<AnswerEnvelope, Error> {
         let silence = limits::EXCHANGE_TIMEOUT + waiting;
         let Some(wire) = self.wire.envelopes() else {
-            let body = frame::encode(&request.message)?;
+            let body = frame::encode(&request.without_additions())?;
             return self
                 .first_answer(&self.urls(), |url| self.wire.exchange(url, body.clone(), silence))
                 .await

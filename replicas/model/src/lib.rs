@@ -15,6 +15,8 @@ pub mod automerge_id;
 pub mod bytecode;
 pub mod causes;
 pub mod cbor;
+#[doc(hidden)]
+pub mod compat;
 pub mod document;
 pub mod engine;
 pub mod env;

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::compat::reason::{self, Reason, without_reason};
 use crate::{document, engine, ids};
 
 /// The kind of a problem. Clients can rely on its name.
@@ -91,8 +92,6 @@ pub const NO_BASE: &str =
 
 /// The finer name of [`Problem::erased`], and the kind of such a refusal at an edge.
 pub const ERASED: &str = "erased";
-const PENDING_DETAIL: &str = "the document names the file, but its upload is not complete yet: try again later";
-const ERASED_DETAIL: &str = "the document was erased, and its key takes no write again";
 
 impl ProblemKind {
     /// The kind's name in answers. It never changes.
@@ -169,26 +168,26 @@ impl Problem {
     /// The refusal of a write to an erased document.
     #[must_use]
     pub fn erased() -> Self {
-        Self::new(ProblemKind::Refused, ERASED_DETAIL)
+        Self::new(ProblemKind::Refused, reason::ERASED)
     }
 
     /// Whether this is [`Self::erased`], perhaps with a subject.
     #[must_use]
     pub fn is_erased(&self) -> bool {
-        self.kind == ProblemKind::Refused && self.detail.ends_with(ERASED_DETAIL)
+        Reason::of(self) == Some(Reason::Erased)
     }
 
     /// A file is named, but has not arrived.
     #[doc(hidden)]
     #[must_use]
     pub fn attachment_pending() -> Self {
-        Self::new(ProblemKind::Changed, PENDING_DETAIL)
+        Self::new(ProblemKind::Changed, reason::FILE_PENDING)
     }
 
     /// Whether a file was read before its upload was complete.
     #[must_use]
     pub fn is_attachment_pending(&self) -> bool {
-        self.kind == ProblemKind::Changed && self.detail.ends_with(PENDING_DETAIL)
+        Reason::of(self) == Some(Reason::FilePending)
     }
 
     /// A problem of this kind, without an outcome.
@@ -245,6 +244,7 @@ impl From<engine::Error> for Problem {
             | engine::Error::PluginFailed { .. }
             | engine::Error::SequenceReused { .. } => ProblemKind::Refused,
         };
-        Self::new(kind, error.to_string())
+        // The sentence may be that of a plugin.
+        Self::new(kind, without_reason(error.to_string()))
     }
 }

@@ -11,15 +11,13 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::compat::reason::{RULE_FAILED, without_reason};
 use crate::document::View;
 use crate::engine::Delta;
 use crate::engine::json::{JsonDocument, Transition};
 use crate::limits::RULE_INPUT_BYTES_MAX;
 use crate::policy::{Chooser, PluginError};
 use crate::problem::{Outcome, Problem, ProblemKind};
-
-/// Begins the refusal of a write on which the rule has trapped or passed a limit.
-pub const RULE_FAILED: &str = "the write rule has failed";
 
 /// What a component can be used for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -124,9 +122,9 @@ impl RuleCheck<'_> {
         let (key, writer, roles) = (self.key.to_owned(), self.writer.to_owned(), self.roles.clone());
         let write = JudgedWrite { key, before: before.cloned(), after: after.cloned(), writer, roles, is_merge };
         self.rule.check(&write).map_err(|error| match error {
-            PluginError::Refused { reason } => Problem::new(ProblemKind::Refused, reason),
+            PluginError::Refused { reason } => Problem::new(ProblemKind::Refused, without_reason(reason)),
             PluginError::Plugin { reason, .. } => {
-                Problem::new(ProblemKind::Refused, format!("{RULE_FAILED}: {reason}"))
+                Problem::new(ProblemKind::Refused, format!("{RULE_FAILED}: {}", without_reason(reason)))
             }
             PluginError::Host { .. } => Problem::unavailable(Outcome::NotProposed, error.to_string()),
         })

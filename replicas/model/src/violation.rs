@@ -6,9 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Deserializer, Value};
 
+use crate::compat::reason::VIOLATION;
 use crate::problem::{Problem, ProblemKind};
 
-const OPENING: &str = "the schema's rule ";
 const BEFORE_PATH: &str = " fails at ";
 
 /// One rule of a schema that one value breaks.
@@ -27,7 +27,7 @@ impl Violation {
     /// nodes, edges and clients of every release pass it on.
     #[must_use]
     pub fn in_detail(detail: &str) -> Option<Self> {
-        let (rule, rest) = detail.split_once(OPENING)?.1.split_once(BEFORE_PATH)?;
+        let (rule, rest) = detail.split_once(VIOLATION)?.1.split_once(BEFORE_PATH)?;
         let mut strings = Deserializer::from_str(rest).into_iter::<String>();
         let path = strings.next()?.ok()?;
         let message = rest.get(strings.byte_offset()..)?.strip_prefix(": ")?;
@@ -37,7 +37,7 @@ impl Violation {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{OPENING}{}{BEFORE_PATH}{}: {}", self.rule, Value::from(self.path.as_str()), self.message)
+        write!(f, "{VIOLATION}{}{BEFORE_PATH}{}: {}", self.rule, Value::from(self.path.as_str()), self.message)
     }
 }
 

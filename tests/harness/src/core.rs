@@ -6,6 +6,7 @@ mod resolvers;
 
 use std::sync::Arc;
 
+use skerry_channel::authority::Authority;
 use skerry_channel::envelope::Wholeness;
 use skerry_channel::message::{Pull, Pulled, Push, Pushed, Welcome, newest_protocol};
 use skerry_channel::pull::Cursor;
@@ -13,8 +14,8 @@ use skerry_channel::push::receiver::{Judgement, judge};
 use skerry_channel::rights::Rights;
 use skerry_host::consensus::state_machine::Progress;
 use skerry_host::evaluate::{
-    Context, RenewalRule, Resolvers, WorkingDocument, by_document, check_changes, etag, evaluate_push, evaluate_writes,
-    judge_documents,
+    Context, RenewalRule, Resolvers, WorkingDocument, by_document, check_changes, etag, evaluate_push,
+    evaluate_writes_within, judge_documents_within,
 };
 use skerry_host::shard::apply::{ShardView, apply};
 use skerry_host::shard::catalog::{Catalog, CatalogStep};
@@ -125,7 +126,8 @@ impl Core {
             shard.rows.commit(batch).expect("simulated storage works");
         }
         let request = WriteRequest { base, ..WriteRequest::new(write) };
-        let mut evaluated = evaluate_writes(&*shard.rows, &context, collection, subject, &[&request]);
+        let mut evaluated =
+            evaluate_writes_within(&*shard.rows, &context, collection, subject, &[(&request, &Authority::operator())]);
         if let Some(effect) = evaluated.effect {
             let documents =
                 Documents { catalog: context.catalog.version, documents: vec![effect], push: None, notes: Vec::new() };
@@ -190,7 +192,8 @@ impl Core {
             (loaded.expect("simulated storage works").0, changes)
         };
         let documents = changes.into_iter().map(load).collect();
-        let judged = judge_documents(&context, push, documents).expect("the resolver runs");
+        let judged =
+            judge_documents_within(&context, push, &Authority::operator(), documents).expect("the resolver runs");
         let evaluated = match evaluate_push(&context, known.as_ref(), push, end, vec![refused, judged]) {
             Err(0) => return Ok(completed(&*shard.rows, Pushed::EpochEnded { published: None })),
             evaluated => evaluated?,

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use crate::shard::log_effect::{CredentialChange, LogEffect, LogRecord, Purpose};
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
@@ -18,7 +19,7 @@ use tokio::sync::watch;
 use super::log_store::DeferredRecords;
 use super::snapshot::{self, Generations, Received, Snapshot, SnapshotHandle};
 use crate::fusion::slots::{ChangeCounts, Slot};
-use crate::shard::apply::{self, Application, ConflictCounts, ShardView, apply};
+use crate::shard::apply::{self, Application, ConflictCounts, ShardView, apply_record};
 use crate::shard::catalog::Catalog;
 use crate::shard::effects::{EffectHash, Marks};
 use crate::shard::format::Format;
@@ -27,7 +28,7 @@ use crate::shard::keys::landmark::{self, Landmark};
 use crate::shard::keys::{self, catalog, header};
 use crate::shard::live::LiveDocuments;
 use crate::shard::raft::{Command, LogId, Membership, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::shard::record::{self, Applied, Documents, Effect, Record};
+use crate::shard::record::{self, Applied, Documents, Effect};
 use crate::shard::transaction::ShardChange;
 
 /// Why a shard's state cannot be opened, or a log entry cannot be applied to it. The node must stop.
@@ -330,11 +331,8 @@ impl StateMachine {
                 let (record, application) = self.application(index, command).await?;
                 changed = changed_slots(&known, &record.effect, &application);
                 (new_intents, ended_intents) = (application.new_intents, application.ended_intents);
-                // A new edge takes nobody's rights, so the edges that are connected need no check.
-                changes_tokens = matches!(
-                    record.effect,
-                    Effect::Token { .. } | Effect::Edge { before: Some(_), .. } | Effect::Issuers(_)
-                );
+                let traits = record.effect.traits();
+                changes_tokens = traits.credentials == CredentialChange::Changed;
                 batch = application.batch;
                 applied = application.applied;
                 // Counted once in the whole cluster, and not again when a node applies its log after a start.
@@ -343,14 +341,14 @@ impl StateMachine {
                 }
                 moved = application.catalog;
                 self.header.scn = application.scn;
-                if record.is_content() {
+                if traits.purpose == Purpose::Content {
                     content = application.scn;
                 }
                 self.header.cluster = application.founded.or(self.header.cluster);
                 logged = Some(record);
             }
         }
-        self.header.effects = self.header.effects.after_entry(index, logged.as_ref(), &batch);
+        self.header.effects = self.header.effects.after_record(index, logged.as_ref(), &batch);
         // Not part of the hash, since a restored cluster has other members.
         if let Some(group) = group {
             batch.put(header::membership_key(), group);
@@ -401,20 +399,26 @@ impl StateMachine {
     }
 
     /// Runs on a reader thread, because the rows of preconditions may be on the disk.
-    fn application(&self, index: u64, command: Command) -> impl Future<Output = Result<(Record, Application), Error>> {
+    fn application(
+        &self,
+        index: u64,
+        command: Command,
+    ) -> impl Future<Output = Result<(LogRecord, Application), Error>> {
         let (state, header) = (Arc::clone(&self.state), self.header.clone());
         self.store.read(move |rows| {
             let (shard, catalog, intents) = (state.id, state.catalog(), state.intents());
-            let record = Record::decode(&command).map_err(|source| Error::Record { shard, index, source })?;
+            let record = LogRecord::decode(&command).map_err(|source| Error::Record { shard, index, source })?;
             let view = ShardView { header: &header, catalog: &catalog, intents: &intents, rows };
-            let application = apply(view, index, &record).map_err(|source| Error::Apply { shard, index, source })?;
+            let application =
+                apply_record(view, index, &record).map_err(|source| Error::Apply { shard, index, source })?;
             Ok((record, application))
         })
     }
 }
 
 /// The slots of the documents that a record changes. A document of a deleted collection cannot be read, so it has none.
-fn changed_slots(catalog: &Catalog, effect: &Effect, application: &Application) -> Vec<Slot> {
+fn changed_slots(catalog: &Catalog, effect: &LogEffect, application: &Application) -> Vec<Slot> {
+    let LogEffect::Base(effect) = effect else { return Vec::new() };
     let slot = |(collection, key)| Some(Slot::of(catalog.collection_by_id(collection)?.0, key));
     let changes: Vec<&Documents> = match effect {
         Effect::Finished(changes) => {

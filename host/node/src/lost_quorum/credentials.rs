@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 
+use crate::shard::log_effect::CredentialChange;
 use serde::Serialize;
 use skerry_channel::token::TokenId;
 use skerry_model::{Origin, Secret, TokenName};
@@ -74,7 +75,7 @@ impl Credentials {
     /// Whether an effect can change credentials.
     #[must_use]
     pub const fn depend_on(effect: &Effect) -> bool {
-        matches!(effect, Effect::Token { .. } | Effect::Edge { .. } | Effect::Issuers(_))
+        !matches!(effect.traits().credentials, CredentialChange::Unchanged)
     }
 
     /// Effects that take away the access that has ended later: revoked tokens, removed issuers, and blocked or replaced keys.

@@ -257,7 +257,7 @@ impl StoppedNode {
         let (mut rows, mut steps, mut credentials) = (OwnRows::default(), Vec::new(), Credentials::default());
         if let Some(keyspace) = snapshot::current_rows(&*self.state, id)? {
             rows = OwnRows::read(&*keyspace)?;
-            steps = catalog::envelopes::<Error>(&*keyspace)?;
+            steps = catalog::changes::<Error>(&*keyspace)?;
             credentials = Credentials::read(&*keyspace)?;
         }
         let applied = rows.header.applied;

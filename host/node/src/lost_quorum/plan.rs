@@ -10,12 +10,13 @@ use skerry_model::{CatalogVersion, ClusterId, NodeId, Scn, Secret, ShardId, Time
 use super::{AccessList, Choices, Error, LaterAccess, Shard, Survivor};
 use crate::consensus::identity::Identity;
 use crate::consensus::network::hello::Founding;
+use crate::shard::catalog::change::CatalogChange;
 use crate::shard::catalog::links::LinkStep;
 use crate::shard::catalog::{CatalogStep, MemberStep};
-use crate::shard::envelope::{EffectEnvelope, StepEnvelope};
 use crate::shard::format::Format;
+use crate::shard::log_effect::{LogEffect, LogRecord};
 use crate::shard::raft::{Entry, LogId, Membership, NodeAddress, Vote};
-use crate::shard::record::{Effect, Record};
+use crate::shard::record::Effect;
 
 /// The cluster with its only member.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,7 +64,7 @@ pub(super) fn plan(
     let sole = sole(survivor, timeline, choices)?;
     let catalog = survivor.shards.first().ok_or(Error::Empty { shard: ShardId::new(0) })?;
     let (ahead, mut steps) = (steps_ahead(catalog, &survivor.shards)?, Vec::new());
-    let reached = ahead.iter().fold(catalog.reached.catalog.clone(), |catalog, step| catalog.after_envelope(step));
+    let reached = ahead.iter().fold(catalog.reached.catalog.clone(), |catalog, step| catalog.after_change(step));
     let members = reached.members;
     if members.is_gone(sole.node) {
         // A node that still votes may be the only one with data. Nodes of older formats would not take back its removal.
@@ -94,9 +95,9 @@ pub(super) fn plan(
         revocations.extend(ended);
     }
     let versions = std::iter::successors(Some(catalog.reached.catalog.version.next()), |last| Some(last.next()));
-    let steps = ahead.into_iter().chain(steps.into_iter().map(StepEnvelope::from));
+    let steps = ahead.into_iter().chain(steps.into_iter().map(CatalogChange::from));
     let steps = versions.zip(steps).map(|(version, step)| step.into_effect(version));
-    let catalog_effects: Vec<_> = steps.chain(revocations.into_iter().map(EffectEnvelope::from)).collect();
+    let catalog_effects: Vec<_> = steps.chain(revocations.into_iter().map(LogEffect::from)).collect();
     let mut endings = BTreeMap::new();
     for shard in &survivor.shards {
         let last = shard.reached.last.ok_or(Error::Empty { shard: shard.id })?;
@@ -126,8 +127,8 @@ fn is_done(shard: &Shard, sole: &SoleCluster) -> bool {
 
 /// The catalog steps that another shard has in this folder, but not shard 0. They were committed, since other shards
 /// get each step from shard 0.
-fn steps_ahead(catalog: &Shard, shards: &[Shard]) -> Result<Vec<StepEnvelope>, Error> {
-    let mut ahead: BTreeMap<CatalogVersion, StepEnvelope> = BTreeMap::new();
+fn steps_ahead(catalog: &Shard, shards: &[Shard]) -> Result<Vec<CatalogChange>, Error> {
+    let mut ahead: BTreeMap<CatalogVersion, CatalogChange> = BTreeMap::new();
     for shard in shards {
         for (version, step) in &shard.reached.steps {
             let known = catalog.reached.steps.get(version).or_else(|| ahead.get(version));
@@ -142,13 +143,7 @@ fn steps_ahead(catalog: &Shard, shards: &[Shard]) -> Result<Vec<StepEnvelope>, E
     Ok(ahead.into_values().collect())
 }
 
-fn ending(
-    shard: &Shard,
-    last: LogId,
-    sole: &SoleCluster,
-    effects: &[EffectEnvelope],
-    now: Scn,
-) -> Result<Ending, Error> {
+fn ending(shard: &Shard, last: LogId, sole: &SoleCluster, effects: &[LogEffect], now: Scn) -> Result<Ending, Error> {
     let voted = shard.vote.map_or(0, |vote| vote.leader_id.term);
     let term = voted.max(last.leader_id.term).checked_add(1).ok_or(Error::LastTerm { shard: shard.id })?;
     let vote = Vote::new_committed(term, sole.node);
@@ -156,7 +151,7 @@ fn ending(
     let format = shard.reached.catalog.format;
     let records = std::iter::once(found.into())
         .chain(effects.iter().cloned())
-        .map(|effect| Record::of_envelope(format, now, effect).encode());
+        .map(|effect| LogRecord { format, proposed: now, effect }.encode());
     let group = EntryPayload::Membership(sole.membership());
     let payloads = std::iter::once(group).chain(records.map(EntryPayload::Normal));
     let entry = |(index, payload)| Entry { log_id: LogId::new(vote.leader_id.to_committed(), index), payload };

@@ -10,9 +10,10 @@ use super::Error;
 use super::credentials::Credentials;
 use crate::consensus::state_machine::OwnRows;
 use crate::shard::catalog::Catalog;
-use crate::shard::envelope::StepEnvelope;
+use crate::shard::catalog::change::CatalogChange;
+use crate::shard::log_effect::{LogEffect, LogRecord};
 use crate::shard::raft::{Entry, LogId, Membership};
-use crate::shard::record::{Effect, Record};
+use crate::shard::record::Effect;
 
 /// A shard at the end of its log.
 #[derive(Debug, Clone, Default)]
@@ -26,13 +27,13 @@ pub(super) struct LogEnd {
     pub(super) membership: Membership,
     pub(super) catalog: Catalog,
     /// Every step, by the catalog version that it led to.
-    pub(super) steps: BTreeMap<CatalogVersion, StepEnvelope>,
+    pub(super) steps: BTreeMap<CatalogVersion, CatalogChange>,
     pub(super) credentials: Credentials,
 }
 
 impl LogEnd {
     /// The state in the rows, without the log entries after it.
-    pub(super) fn of(rows: OwnRows, steps: Vec<(CatalogVersion, StepEnvelope)>, credentials: Credentials) -> Self {
+    pub(super) fn of(rows: OwnRows, steps: Vec<(CatalogVersion, CatalogChange)>, credentials: Credentials) -> Self {
         let OwnRows { header, membership, catalog, .. } = rows;
         Self {
             last: header.applied,
@@ -55,16 +56,18 @@ impl LogEnd {
             EntryPayload::Blank => {}
             EntryPayload::Membership(membership) => self.membership = membership,
             EntryPayload::Normal(command) => {
-                let record = Record::decode(&command)?;
+                let record = LogRecord::decode(&command)?;
                 self.scn = Scn::assign(self.scn, record.proposed)?;
-                self.credentials.apply(&record.effect);
-                if let Effect::Found { cluster, timeline } = record.effect {
+                if let LogEffect::Base(effect) = &record.effect {
+                    self.credentials.apply(effect);
+                }
+                if let LogEffect::Base(Effect::Found { cluster, timeline }) = record.effect {
                     self.line = Some((cluster, timeline));
                 }
-                if let Some((version, step)) = record.catalog_step()
+                if let Some((version, step)) = record.effect.catalog_change()
                     && version == self.catalog.version.next()
                 {
-                    self.catalog = self.catalog.after_envelope(&step);
+                    self.catalog = self.catalog.after_change(&step);
                     self.steps.insert(version, step);
                 }
             }

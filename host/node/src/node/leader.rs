@@ -11,7 +11,8 @@ use super::Node;
 use super::members::answer_of_removed;
 use super::refused::{Refused, unknown_outcome};
 use super::shard::Shard;
-use crate::consensus::network::message::{Lane, Request, RequestEnvelope, Response};
+use crate::consensus::network::call::{CallTraits, PeerCall};
+use crate::consensus::network::message::{Lane, Request, Response};
 use crate::consensus::network::peers;
 use crate::node::limits::LEADER_TIMEOUT;
 
@@ -43,20 +44,20 @@ impl Node {
     where
         F: Future<Output = Result<T, Refused>>,
     {
-        self.envelope_at_leader(shard, (lane, patience), here, || request().into(), answer).await
+        self.call_at_leader(shard, (lane, patience), here, || request().into(), answer).await
     }
 
-    /// Like [`Self::at_leader`], with the additions of the request.
+    /// Like [`Self::at_leader`], for any call.
     ///
     /// # Errors
-    /// The same.
+    /// The problem that the leader reports, or a problem of kind `unavailable`.
     #[doc(hidden)]
-    pub async fn envelope_at_leader<T, F>(
+    pub async fn call_at_leader<T, F>(
         &self,
         shard: &Shard,
         (lane, patience): (Lane, Duration),
         here: impl Fn() -> F,
-        request: impl Fn() -> RequestEnvelope,
+        request: impl Fn() -> PeerCall,
         answer: impl Fn(Response) -> Option<Result<T, Problem>>,
     ) -> Result<T, Problem>
     where
@@ -67,13 +68,10 @@ impl Node {
             if leader == self.0.id {
                 return here().await;
             }
-            let envelope = request();
-            let may_ask_again = envelope.request.may_be_repeated();
-            // Others wait for reads and transactions, so these do not wait for a leader that was replaced.
-            let watches_leader =
-                matches!(envelope.request, Request::ReadIndex | Request::Transaction(_) | Request::JointPart(..));
+            let call = request();
+            let CallTraits { may_be_repeated, watches_leader } = call.traits();
             // Boxed, because each request copies its future several times, also at the leader.
-            let call = Box::pin(self.0.peers.call_envelope(leader, lane, shard.id, envelope, patience));
+            let call = Box::pin(self.0.peers.ask(leader, lane, shard.id, call, patience));
             let called = tokio::select! {
                 biased;
                 called = call => called,
@@ -89,7 +87,7 @@ impl Node {
             };
             match answered {
                 Some(answered) => answered.map_err(Refused::from),
-                None if may_ask_again => Err(Refused::NotLeader(None)),
+                None if may_be_repeated => Err(Refused::NotLeader(None)),
                 None => Err(unknown_outcome().into()),
             }
         })

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::async_runtime::WatchReceiver as _;
+use skerry_model::compat::reason::NODE_REMOVED;
 use skerry_model::request::Address;
 use skerry_model::{NodeId, ShardId};
 
@@ -36,7 +37,7 @@ impl WantedNode {
 
 /// The detail of the problem with which a removed node answers requests.
 pub fn answer_of_removed(node: NodeId) -> String {
-    format!("node {node} is no longer part of the cluster: ask another node")
+    format!("node {node} {NODE_REMOVED}")
 }
 
 impl Node {

@@ -48,14 +48,15 @@ use super::leader::HOW_TO_A_QUORUM;
 use super::refused::Refused;
 use super::shard::Shard;
 use crate::consensus::network::adapter::Lease as _;
-use crate::consensus::network::message::{Lane, Request, RequestAdditions, RequestEnvelope, Response};
+use crate::consensus::network::call::PeerCall;
+use crate::consensus::network::message::{Lane, Request, Response};
 use crate::consensus::state_machine::StateMachine;
 use crate::evaluate::limits::RECORD_BYTES_MAX;
 use crate::fusion::slots::Touched;
 use crate::node::limits::{IN_FLIGHT_PATIENCE, IN_TOUCH, PROPOSAL_TIMEOUT, READ_TIMEOUT};
-use crate::shard::envelope::{EffectEnvelope, FurtherEffect};
+use crate::shard::log_effect::{Admission, Invalidation, LogEffect, LogRecord, RepeatableEffect};
 use crate::shard::raft::{Command, LeaderTerm, Raft};
-use crate::shard::record::{Applied, Effect, Record};
+use crate::shard::record::{Applied, Effect};
 
 /// How a node makes sure that its rows are current before it answers a linearizable read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -99,18 +100,38 @@ impl ProposalCounts {
 impl Node {
     /// Proposes an effect to a shard that this node leads, and waits until it is applied here.
     pub async fn propose(&self, shard: &Shard, effect: Effect) -> Result<Proposed, Refused> {
-        self.propose_envelope(shard, effect.into()).await
+        self.propose_effect(shard, effect.into()).await
     }
 
-    /// The same, with the addition of the effect.
-    #[doc(hidden)]
-    pub async fn propose_envelope(&self, shard: &Shard, envelope: EffectEnvelope) -> Result<Proposed, Refused> {
-        let scn = self.next_scn(shard);
-        let changes_answers = envelope.effect.changes_answers();
-        let command = Record::of_envelope(shard.state.catalog().format, scn, envelope).encode();
+    /// Checks that the format and the disk allow an effect, proposes it, and waits until it is applied here.
+    pub(super) async fn propose_effect(&self, shard: &Shard, effect: LogEffect) -> Result<Proposed, Refused> {
+        let traits = effect.traits();
+        if shard.state.catalog().format < traits.since {
+            self.await_format(traits.since, "such changes").await?;
+        }
+        if traits.on_low_disk == Admission::Refuse {
+            self.check_disk(shard)?;
+        }
+        self.append(shard, effect).await
+    }
+
+    /// Invalidates the read leases that an effect concerns, proposes it, and waits until it is applied here.
+    pub(super) async fn append(&self, shard: &Shard, effect: LogEffect) -> Result<Proposed, Refused> {
+        let catalog = shard.state.catalog();
+        let touched = match effect.traits().invalidates {
+            Invalidation::Nothing => None,
+            // No lease covers a deleted collection.
+            Invalidation::Document((id, key)) => {
+                catalog.collection_by_id(*id).map(|(name, _)| Touched::document(name, key))
+            }
+            Invalidation::All => Some(Touched::All),
+        };
+        let command = LogRecord { format: catalog.format, proposed: self.next_scn(shard), effect }.encode();
         let in_flight = shard.reserve_in_flight(command.bytes().len()).await?;
-        let gate =
-            if changes_answers { Gate::Closed(vec![self.close(shard, Touched::All).await?]) } else { Gate::Unneeded };
+        let gate = match touched {
+            Some(touched) => Gate::Closed(vec![self.close(shard, touched).await?]),
+            None => Gate::Unneeded,
+        };
         // In a task of its own: if the caller stops waiting, the record is still in flight, and its bytes still count.
         let (raft, id) = (shard.raft.clone(), shard.id);
         let proposal = tokio::spawn(async move {
@@ -131,23 +152,22 @@ impl Node {
         outcome
     }
 
-    /// Has the leader of a shard log an effect that may be repeated, and waits until this node has applied it.
+    /// Has the leader of a shard log an effect, and waits until this node has applied it.
     #[doc(hidden)]
-    pub async fn log_further(&self, shard: &Shard, effect: FurtherEffect) -> Result<(), Problem> {
-        let here = || self.log_further_here(shard, effect.clone());
-        let with = || RequestAdditions { effect: Some(effect.clone()), ..RequestAdditions::default() };
-        let asked = || RequestEnvelope { request: Request::ReadIndex, with: with() };
-        let answer = |response| if let Response::Token(index) = response { Some(*index) } else { None };
-        let index = self.envelope_at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, asked, answer).await?;
+    pub async fn log(&self, shard: &Shard, effect: RepeatableEffect) -> Result<(), Problem> {
+        let here = || self.log_here(shard, effect.clone());
+        let call = || PeerCall::Log(effect.clone());
+        let index =
+            self.call_at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, call, Response::into_logged).await?;
         self.await_applied(shard, index).await
     }
 
-    /// The same on the leader. Returns the index of the record.
+    /// Logs an effect as the leader. Returns the index of its record.
     #[doc(hidden)]
-    pub async fn log_further_here(&self, shard: &Shard, effect: FurtherEffect) -> Result<u64, Refused> {
-        self.check_disk(shard)?;
+    pub async fn log_here(&self, shard: &Shard, effect: RepeatableEffect) -> Result<u64, Refused> {
+        self.ensure_leads(shard).await?;
         self.check_archive(shard)?;
-        match self.propose_envelope(shard, effect.into()).await? {
+        match self.propose_effect(shard, effect.into()).await? {
             Proposed::Installed(version) => Ok(version.ordinal.index),
             Proposed::Stale => unreachable!("such an effect has no precondition"),
         }

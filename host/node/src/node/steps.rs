@@ -16,12 +16,13 @@ use super::conditions::check_conditions;
 use super::propose::Proposed;
 use super::refused::Refused;
 use super::shard::Shard;
-use crate::consensus::network::message::{Lane, Request, RequestAdditions, RequestEnvelope, Response};
+use crate::consensus::network::call::PeerCall;
+use crate::consensus::network::message::{Lane, Response};
 use crate::evaluate::{json_engine, storage_problem};
 use crate::node::limits::{EVALUATIONS_MAX, PROPOSAL_TIMEOUT, READ_TIMEOUT};
+use crate::shard::catalog::change::{CatalogChange, ChangeTraits};
 use crate::shard::catalog::links::LinkStep;
 use crate::shard::catalog::{Catalog, CatalogStep, Collection};
-use crate::shard::envelope::StepEnvelope;
 use crate::shard::format::Format;
 use crate::shard::keys::Unreadable;
 use crate::shard::keys::catalog as rows;
@@ -50,36 +51,26 @@ impl Node {
         self.take_step(step.into(), conditions).await
     }
 
-    /// The same, with the addition of the step.
+    /// Changes the catalog if the collection of the change meets the conditions, and waits until all shards have the change.
     #[doc(hidden)]
-    pub async fn take_step(&self, envelope: StepEnvelope, conditions: &Conditions) -> Result<(), Problem> {
-        let (step, is_conditional) = (&envelope.step, *conditions != Conditions::default());
-        if envelope.with.is_some() {
-            self.await_format(Format::SELECTORS, "write rules").await?;
-        }
+    pub async fn take_step(&self, change: CatalogChange, conditions: &Conditions) -> Result<(), Problem> {
+        let ChangeTraits { since, feature, .. } = change.traits();
+        self.await_format(since, feature).await?;
+        let is_conditional = *conditions != Conditions::default();
         if is_conditional {
             self.await_format(Format::RESOLVERS, "conditions on collections").await?;
         }
-        if matches!(step, CatalogStep::Index { .. }) {
-            self.await_format(Format::QUERIES, "indexes").await?;
-        }
-        if step.needs_links_format() {
-            self.await_format(Format::LINKS, "linked clusters, local collections and commands for edges").await?;
-        }
         let shard = self.catalog_shard();
-        let here = || self.take_step_here(shard, envelope.clone(), conditions);
-        let request = || RequestEnvelope {
-            request: match is_conditional {
-                true => Request::CatalogIf(step.clone(), Box::new(conditions.clone())),
-                false => Request::Catalog(step.clone()),
-            },
-            with: RequestAdditions { step: envelope.with.clone(), ..RequestAdditions::default() },
+        let here = || self.take_step_here(shard, change.clone(), conditions);
+        let request = || PeerCall::ChangeCatalog {
+            change: change.clone(),
+            conditions: is_conditional.then(|| Box::new(conditions.clone())),
         };
         let answer = |response| match response {
             Response::Catalog(version) => Some(*version),
             _ => None,
         };
-        let version = self.envelope_at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, request, answer).await?;
+        let version = self.call_at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, request, answer).await?;
         self.await_catalog(version).await
     }
 
@@ -122,43 +113,36 @@ impl Node {
         self.take_step_here(shard, step.into(), conditions).await
     }
 
-    /// The same, with the addition of the step.
+    /// Logs a change as the leader of shard 0, if its collection meets the conditions.
     #[doc(hidden)]
     pub async fn take_step_here(
         &self,
         shard: &Shard,
-        envelope: StepEnvelope,
+        change: CatalogChange,
         conditions: &Conditions,
     ) -> Result<CatalogVersion, Refused> {
-        let step = &envelope.step;
-        // Some changes are allowed even if the disk is full, because they can end that: this node may have to be replaced, or
-        // its log may wait for an archive.
-        let helps =
-            matches!(step, CatalogStep::Members(_) | CatalogStep::SetArchive(None) | CatalogStep::SetWhenFull(_));
-        if !helps {
-            self.check_disk(shard)?;
-        }
         let _turn = self.0.catalog_turn.acquire().await.expect("the semaphore is never closed");
         for _ in 0..EVALUATIONS_MAX {
             self.ensure_leads(shard).await?;
             let catalog = shard.state.catalog();
-            if let Some(name) = envelope.collection()
+            if let Some(name) = change.collection()
                 && let Err(problem) = check_conditions(self.timeline(), &catalog, name, conditions)
             {
                 // The refusal is a read, so this node must still be the leader.
                 self.local_read_index(shard).await?;
                 return Err(problem.into());
             }
-            check_template(step)?;
-            check_component(shard, step)?;
-            if !catalog.check_envelope(&envelope)? {
+            if let CatalogChange::Base(step) = &change {
+                check_template(step)?;
+                check_component(shard, step)?;
+            }
+            if !catalog.check_change(&change)? {
                 self.local_read_index(shard).await?;
                 return Ok(catalog.version);
             }
             let version = catalog.version.next();
-            if let Proposed::Installed(..) = self.propose_envelope(shard, envelope.clone().into_effect(version)).await?
-            {
-                tracing::info!(%version, step = ?envelope, "the catalog changed");
+            if let Proposed::Installed(..) = self.propose_effect(shard, change.clone().into_effect(version)).await? {
+                tracing::info!(%version, ?change, "the catalog changed");
                 return Ok(version);
             }
         }
@@ -219,8 +203,9 @@ impl Node {
         let mut version = from;
         for (_, row) in found.map_err(|error| error.to_string())? {
             version = version.next();
-            let (_, step) = rows::decode_envelope(&row).map_err(|error: Unreadable| error.to_string())?;
-            self.propose_envelope(shard, step.into_effect(version)).await.map_err(text)?;
+            let (_, change) = rows::decode_change(&row).map_err(|error: Unreadable| error.to_string())?;
+            // Shard 0 has committed the change, so a low disk must not hold it back.
+            self.append(shard, change.into_effect(version)).await.map_err(text)?;
         }
         Ok(())
     }

@@ -72,9 +72,9 @@ async fn changes(
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
     let since = last_event_id(&headers).or(since.as_deref());
-    let rights = sender.selectors_in(collection.as_ref(), &prefix);
+    let scope = sender.scope_in(collection.as_ref(), &prefix);
     let feed = documents.changes(Filter { collection, prefix }, since, resolved.map(Duration::from_secs)).await?;
-    let batches = stream::try_unfold((feed.within(rights, queries), permit), next_lines);
+    let batches = stream::try_unfold((feed.within(scope, queries), permit), next_lines);
     if wants_events(&headers) {
         let events = |Batch { lines, reserved }| {
             stream::iter(lines).map(move |line| {

@@ -50,6 +50,7 @@ async fn list(
         let detail = format!("limit is {limit}, it must be 1 to {SCAN_LIMIT_MAX}");
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
-    let (rights, filter) = (sender.selectors_in(collection.as_ref(), &prefix), Filter { collection, prefix });
-    Ok(Json(documents.conflicted_within(rights, (&filter, waiting), cursor.as_deref(), limit as usize).await?))
+    let scope = sender.scope_in(collection.as_ref(), &prefix);
+    let filter = Filter { collection, prefix };
+    Ok(Json(documents.conflicted_within(&scope, (&filter, waiting), cursor.as_deref(), limit as usize).await?))
 }

@@ -57,9 +57,9 @@ async fn show(
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
     let reserved = ANSWERS.reserve(PAGE_BYTES_MAX).await?;
-    let rights = sender.selectors_in(Some(&at.collection), at.key.as_str());
+    let scope = sender.scope_in(Some(&at.collection), at.key.as_str());
     let history =
-        documents.history_within(rights, at, HistoryRequest { with_values: values, limit, cursor, as_of }).await?;
+        documents.history_within(scope, at, HistoryRequest { with_values: values, limit, cursor, as_of }).await?;
     let body = serde_json::to_vec(&history).expect("plain data serializes");
     Ok(([(CONTENT_TYPE, "application/json")], reserved.hold(body)).into_response())
 }

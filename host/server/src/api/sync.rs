@@ -15,6 +15,7 @@ use skerry_api::extract::Parameters;
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::RawBody;
 use skerry_api::problem::ProblemResponse;
+use skerry_channel::call::SyncCall;
 use skerry_channel::envelope::{AnswerEnvelope, RequestEnvelope};
 use skerry_channel::frame;
 use skerry_channel::limits::REQUEST_BYTES_MAX;
@@ -98,8 +99,8 @@ async fn answer(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Reply, Problem> {
-    let (mut request, mut turn) = frames::decode::<Box<RequestEnvelope>>(node, body, REQUEST_BYTES_MAX).await?;
-    if is_of_first_release(&headers, &request.message) {
+    let (mut request, mut turn) = frames::decode::<Box<SyncCall>>(node, body, REQUEST_BYTES_MAX).await?;
+    if request.base().is_some_and(|request| is_of_first_release(&headers, request)) {
         let detail = "this edge runs release 0.1.0: upgrade it, which keeps its unsent changes (another client must send a \
                       secret or a User-Agent)";
         let refusal = Refusal { kind: ProblemKind::Refused.name().to_owned(), detail: detail.to_owned() };
@@ -107,15 +108,15 @@ async fn answer(
     }
     // They refer to the whole buffer of the request.
     drop(headers);
-    if let Request::Pull(pull) = &mut request.message {
+    if let SyncCall::Base(RequestEnvelope { message: Request::Pull(pull), with }) = &mut *request {
         // A pull may wait half a minute for changes, but must not keep a permit or much memory for so long.
-        if turn.is_some() && request.with.work.is_none() && is_small(pull, request.with.selection.as_deref()) {
+        if turn.is_some() && is_small(pull, with.selection.as_deref()) {
             turn = None;
         } else if turn.is_some() {
             pull.wait_ms = 0;
         }
     }
-    let waits = matches!(request.message, Request::Pull(_));
+    let waits = matches!(request.base(), Some(Request::Pull(_)));
     // The token may be revoked while a pull waits for changes.
     let answered = tokio::select! {
         biased;

@@ -10,7 +10,6 @@ use openraft::errors::{Fatal, RaftError};
 use parking_lot::Mutex;
 use skerry_api::serve::Server;
 use skerry_model::env::Random;
-use skerry_model::request::Conditions;
 use skerry_model::{NodeId, Nonce, ShardId};
 use tokio::sync::Semaphore;
 
@@ -18,10 +17,11 @@ use crate::api::Services;
 use crate::archive;
 use crate::consensus::divergence::Histories;
 use crate::consensus::identity::{self, Identities};
+use crate::consensus::network::call::PeerCall;
 use crate::consensus::network::hello::{
     Founding, Hello, HttpRoutes, PROTOCOL, Purpose, Welcome, prove, refusal_of_removed,
 };
-use crate::consensus::network::message::{Request, RequestEnvelope, Response};
+use crate::consensus::network::message::{Request, Response};
 use crate::consensus::network::raft::VoteRequest;
 use crate::consensus::network::refusals::{Reason, Refusal, Refusals};
 use crate::consensus::network::server::Handler;
@@ -34,7 +34,6 @@ use crate::node::Node;
 use crate::node::refused::Refused;
 use crate::node::shard::Shard;
 use crate::server::limits::TERMS_AHEAD_MAX;
-use crate::shard::envelope::StepEnvelope;
 use crate::shard::format::Format;
 use crate::shard::raft::{Raft, TypeConfig};
 
@@ -114,11 +113,11 @@ impl Handler for PeerServer {
     }
 
     fn call(&self, shard: ShardId, request: Request) -> BoxFuture<'_, Response> {
-        self.call_envelope(shard, request.into())
+        self.answer_call(shard, request.into())
     }
 
-    fn call_envelope(&self, shard: ShardId, envelope: RequestEnvelope) -> BoxFuture<'_, Response> {
-        Box::pin(self.answer(shard, envelope))
+    fn answer_call(&self, shard: ShardId, call: PeerCall) -> BoxFuture<'_, Response> {
+        Box::pin(self.answer(shard, call))
     }
 
     fn serve_http(&self, routes: HttpRoutes, connection: Box<dyn Stream>) -> BoxFuture<'_, ()> {
@@ -248,9 +247,36 @@ impl PeerServer {
         Ok(known() == Some(hello.folder))
     }
 
-    async fn answer(&self, id: ShardId, RequestEnvelope { request, with }: RequestEnvelope) -> Response {
+    async fn answer(&self, id: ShardId, call: PeerCall) -> Response {
         let Some(shard) = self.node().shard(id) else { return Response::Failed(format!("there is no shard {id}")) };
-        let Services { node, documents, transactions, plugins, sync, archive, access, links, .. } = &self.services;
+        let Services { node, documents, transactions, .. } = &self.services;
+        match call {
+            PeerCall::Base(request) => self.answer_base(shard, request).await,
+            PeerCall::Write { authority, at, request } => {
+                let written = documents.write_here_within(shard, authority, at, request).await;
+                answer(written, |done| Response::Written(Box::new(done)))
+            }
+            PeerCall::Transaction { sender, request } => {
+                let reply = transactions.answer_here_within(shard, sender, request).await;
+                answer(reply, |done| Response::Transaction(Box::new(done)))
+            }
+            PeerCall::Open { owner, authority, id, request } => {
+                Response::Open(Box::new(transactions.answer_open_within(&owner, authority, id, request).await))
+            }
+            PeerCall::ChangeCatalog { change, conditions } => {
+                let logged = node.take_step_here(shard, change, &conditions.unwrap_or_default()).await;
+                answer(logged, |done| Response::Catalog(Box::new(done)))
+            }
+            PeerCall::Log(effect) => answer(node.log_here(shard, effect).await, Response::logged),
+            PeerCall::Erase { scope, documents } => {
+                answer(self.services.lifecycle().erase_here(shard, scope, &documents).await, Response::logged)
+            }
+            PeerCall::ProbeStore(store) => Response::probed(self.services.attachments().probe(&store).await),
+        }
+    }
+
+    async fn answer_base(&self, shard: &Arc<Shard>, request: Request) -> Response {
+        let Services { node, documents, plugins, sync, archive, access, links, .. } = &self.services;
         match request {
             // This node may have acknowledged a leader's lease before its restart, and the lease may not be over yet.
             Request::Vote(_) | Request::PreVote(_) if !node.may_vote() => {
@@ -279,17 +305,6 @@ impl PeerServer {
                 Err(fatal) => Response::Failed(fatal.to_string()),
             },
             Request::Snapshot(part) => self.take_snapshot(shard, part).await,
-            Request::ReadIndex if let Some(effect) = with.effect => {
-                answer(node.log_further_here(shard, effect).await, |done| Response::Token(Box::new(done)))
-            }
-            Request::ReadIndex if let Some((scope, ids)) = &with.erase => {
-                answer(self.services.lifecycle().erase_here(shard, *scope, ids).await, |done| {
-                    Response::Token(Box::new(done))
-                })
-            }
-            Request::ReadIndex if let Some(store) = &with.store => {
-                Response::Audited(Box::new(self.services.attachments().probe(store).await))
-            }
             Request::ReadIndex => reached(self.node().local_read_index(shard).await),
             Request::Reader(from, request) => match node.answer_reader(shard, ReaderId::Node(from), request).await {
                 Ok(reply) => Response::Reader(reply),
@@ -312,24 +327,12 @@ impl PeerServer {
                 }
                 stored => Response::SegmentStored(stored.map_err(|error| error.to_string())),
             },
-            Request::Write(at, write) => {
-                answer(documents.write_here_within(shard, with.rights, None, at, write).await, |done| {
-                    Response::Written(Box::new(done))
-                })
-            }
-            Request::WriteAs(user, at, write) => {
-                answer(documents.write_here_within(shard, with.rights, Some(user), at, write).await, |done| {
-                    Response::Written(Box::new(done))
-                })
-            }
-            Request::Transaction(request) => {
-                answer(transactions.answer_here_within(shard, with, request).await, |done| {
-                    Response::Transaction(Box::new(done))
-                })
-            }
-            Request::Open(sender, id, request) => {
-                Response::Open(Box::new(transactions.answer_open_within(&sender, with, id, request).await))
-            }
+            Request::Write(..)
+            | Request::WriteAs(..)
+            | Request::Transaction(_)
+            | Request::Open(..)
+            | Request::Catalog(_)
+            | Request::CatalogIf(..) => unreachable!("the codec decodes these requests into calls of their own"),
             Request::Push(push, rights) => {
                 answer(sync.push_here(shard, &push, &rights, None).await, |done| Response::Pushed(Box::new(done)))
             }
@@ -343,15 +346,6 @@ impl PeerServer {
             }
             Request::Link(request) => {
                 answer(links.answer_here(shard, request).await, |done| Response::Link(Box::new(done)))
-            }
-            Request::Catalog(step) => {
-                let logged =
-                    node.take_step_here(shard, StepEnvelope { step, with: with.step }, &Conditions::default()).await;
-                answer(logged, |done| Response::Catalog(Box::new(done)))
-            }
-            Request::CatalogIf(step, conditions) => {
-                let logged = node.take_step_here(shard, StepEnvelope { step, with: with.step }, &conditions).await;
-                answer(logged, |done| Response::Catalog(Box::new(done)))
             }
             Request::Token(id, token) => {
                 let changed = access.change_here(shard, id, token.map(|token| *token)).await;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use futures::TryStreamExt as _;
 use skerry_api::attachments::Answer;
+use skerry_channel::authority::Scope;
 use skerry_model::attachment::Attachment;
 use skerry_model::problem::ProblemKind;
 use skerry_model::request::Address;
@@ -16,7 +17,7 @@ use skerry_store::Direction;
 use tokio::time::sleep;
 
 use super::limits::{COLLECTION_PAUSE_MAX, COLLECTIONS_PER_LISTING, FILES_STEP, POLL, UPLOAD_TIME_MAX};
-use super::naming::{NEWEST, was_named};
+use super::naming::{FileUser, NEWEST, was_named};
 use super::objects::Objects;
 use super::{AttachmentService, files_in, read_rows};
 use crate::node::Shard;
@@ -104,7 +105,8 @@ impl AttachmentService {
     async fn review(&self, shard: &Shard, pass: &Pass, file: StoredFile) -> Answer<()> {
         let Some(file) = self.unless_erased(shard, &pass.objects, file).await? else { return Ok(()) };
         let (id, name, head) = (&file.document, file.name, head_of(shard, &file).await?);
-        let is_named = pass.stranded.contains(&(id.1.clone(), name)) || self.is_named(shard, None, id, name).await?;
+        let is_named =
+            pass.stranded.contains(&(id.1.clone(), name)) || self.is_named(shard, FileUser::Core, id, name).await?;
         let shared = shared_address(shard, &file);
         let needless_before = if shared.is_some() { pass.shared_needless_before } else { pass.needless_before };
         let from_now = FileState::Unnamed { since: self.node.next_scn(shard), head };
@@ -118,7 +120,7 @@ impl AttachmentService {
             }
             FileState::Unnamed { since, head: checked } => {
                 let unseen = (checked.unwrap_or(VersionId::ZERO), NEWEST);
-                if head > checked && was_named(shard, None, id, name, unseen).await? != Some(false) {
+                if head > checked && was_named(shard, Scope::Core, id, name, unseen).await? != Some(false) {
                     from_now
                 } else if since < needless_before {
                     return self.delete(shard, &pass.objects, file, head).await;

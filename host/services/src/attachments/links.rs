@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
+use super::naming::FileUser;
 use futures::future::BoxFuture;
 use skerry_api::attachments::{
     Answer, FileCall, FileCursor, FileEnd, FileId, FileReply, FileRequest, LinkedCall, Naming, copy,
@@ -18,8 +19,8 @@ use super::limits::{FILES_STEP, LINK_RETRY_PAUSE, POLL};
 use super::{AttachmentService, read_rows};
 use crate::links::limits::LINK_POLL;
 use crate::links::wire::{Connection, Target};
-use crate::shard::envelope::FurtherEffect;
 use crate::shard::keys::attachment;
+use crate::shard::log_effect::RepeatableEffect;
 
 /// One side of a link with the cluster `other`.
 #[derive(Clone, Copy)]
@@ -51,7 +52,7 @@ impl AttachmentService {
         let round = self.links.round(other).map(|round| Some((round.timeline, round.number)))?;
         let start = FileCursor { round, after: vec![Scn::ZERO; self.node.shards().len()] };
         match call {
-            LinkedCall::File(file, request) => self.serve(None, file, None, request).await,
+            LinkedCall::File(file, request) => self.serve(FileUser::Core, file, None, request).await,
             LinkedCall::Feed(None) => Ok(FileReply::Feed(Vec::new(), start)),
             LinkedCall::Feed(Some(cursor)) => self.feed(if cursor.round == round { cursor } else { start }).await,
         }
@@ -144,7 +145,7 @@ impl AttachmentService {
                 Some(problem) if files.len() < FILES_STEP => return Err(problem),
                 None if !files.is_empty() => {
                     let position = cbor::encode(&(target_round, &cursor)).into();
-                    self.node.log_further(shard, FurtherEffect::FileCursor(other, is_pull, position)).await?;
+                    self.node.log(shard, RepeatableEffect::FileCursor { cluster: other, is_pull, position }).await?;
                 }
                 Some(_) | None => {}
             }

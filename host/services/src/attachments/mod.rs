@@ -35,8 +35,8 @@ use crate::documents::DocumentService;
 use crate::evaluate::storage_problem;
 use crate::links::LinkService;
 use crate::node::{Node, Shard};
-use crate::shard::envelope::FurtherEffect;
 use crate::shard::keys::attachment::{self, FileChange, StoredFile};
+use crate::shard::log_effect::RepeatableEffect;
 use crate::shard::read;
 
 /// Has no state of its own.
@@ -62,9 +62,9 @@ impl AttachmentService {
 
     /// Returns the row as it is afterwards, whether or not the change has had an effect.
     async fn change(&self, shard: &Shard, change: FileChange) -> Answer<Option<StoredFile>> {
-        let (FileChange::Put(file) | FileChange::PutAt(file, _) | FileChange::Remove(file)) = &change;
-        let (document, name) = (file.document.clone(), file.name);
-        self.node.log_further(shard, FurtherEffect::File(Box::new(change))).await?;
+        let document = change.file().document.clone();
+        let name = change.file().name;
+        self.node.log(shard, RepeatableEffect::File(Box::new(change))).await?;
         read_rows(shard, move |rows| attachment::read(rows, &document, &name)).await
     }
 

@@ -1,9 +1,12 @@
-//! Finds what names a file: its document, an open conflict, listed work, or an earlier version. With rights, only the names count
-//! that these may see.
+//! Finds what names a file: its document, an open conflict, listed work, or an earlier version. Only the names within a
+//! scope count.
 
 use std::sync::Arc;
 
+use crate::documents::refused::catch_up_with_work;
+use skerry_api::access::Principal;
 use skerry_api::attachments::{Answer, FileId};
+use skerry_channel::authority::Scope;
 use skerry_channel::rights::Rights;
 use skerry_model::attachment::Attachment;
 use skerry_model::problem::ProblemKind;
@@ -20,27 +23,46 @@ use crate::shard::{DocumentId, read};
 
 pub(super) const NEWEST: VersionId = VersionId::last_of(Scn::from_bits(u64::MAX));
 
+/// For whom a file is read or written.
+#[derive(Clone, Copy)]
+pub(super) enum FileUser<'a> {
+    Client(&'a Principal),
+    /// Garbage collection, or a linked cluster, which has checked the rights of its own clients.
+    Core,
+}
+
+impl FileUser<'_> {
+    /// No route checks the key of a file for a reader.
+    pub(super) fn scope(self) -> Scope {
+        match self {
+            Self::Client(sender) => Scope::ByContent(Arc::clone(&sender.rights)),
+            Self::Core => Scope::Core,
+        }
+    }
+}
+
 impl AttachmentService {
     /// Whether the present names a file. The caller has made the shard current.
     pub(super) async fn is_named(
         &self,
         shard: &Shard,
-        rights: Option<&Arc<Rights>>,
+        reader: FileUser<'_>,
         id: &DocumentId,
         name: Attachment,
     ) -> Answer<bool> {
         let (catalog, document) = (shard.state.catalog(), id.clone());
         let Some((collection, _)) = catalog.collection_by_id(id.0) else { return Ok(false) };
-        let (at, plain) = (Address { collection: collection.clone(), key: id.1.clone() }, rights.map(Arc::as_ref));
+        let at = Address { collection: collection.clone(), key: id.1.clone() };
+        let scope = reader.scope();
         if let Some((head, newest)) = read_rows(shard, move |rows| read::newest(rows, document.0, &document.1)).await? {
             if newest
                 .view
-                .is_some_and(|view| name.is_in(view.bytes()) && may_read(plain, &catalog, (id.0, &id.1), Some(&view)))
+                .is_some_and(|view| name.is_in(view.bytes()) && may_read(&scope, &catalog, (id.0, &id.1), Some(&view)))
             {
                 return Ok(true);
             }
             if head.conflicts > 0 {
-                match Box::pin(self.documents.conflicts_within(plain, at.clone(), Consistency::Local)).await {
+                match Box::pin(self.documents.conflicts_within(&scope, at.clone(), Consistency::Local)).await {
                     Ok(report) if name.is_in(&serde_json::to_vec(&report).expect("a report is JSON")) => {
                         return Ok(true);
                     }
@@ -49,13 +71,16 @@ impl AttachmentService {
                 }
             }
         }
-        self.is_in_listed_work(rights, FileId { at, name }).await
+        self.is_in_listed_work(reader, FileId { at, name }).await
     }
 
-    async fn is_in_listed_work(&self, rights: Option<&Arc<Rights>>, file: FileId) -> Answer<bool> {
-        let rights = rights.cloned().unwrap_or_else(|| Arc::new(Rights::all()));
+    async fn is_in_listed_work(&self, reader: FileUser<'_>, file: FileId) -> Answer<bool> {
+        let rights = match reader {
+            FileUser::Client(sender) => Arc::clone(&sender.rights),
+            FileUser::Core => Arc::new(Rights::all()),
+        };
         for shard in self.node.shards() {
-            self.node.be_current(shard, None).await?;
+            catch_up_with_work(&self.node, shard).await?;
             let at = file.at.clone();
             for id in read_rows(shard, move |rows| refused::with_files(rows, &at)).await? {
                 if let Some((_, listed)) = self.documents.find_work(Arc::clone(&rights), id).await?
@@ -73,10 +98,11 @@ impl AttachmentService {
         let (collection, key) = file.document.clone();
         match read_rows(shard, move |rows| erasure::of(rows, collection, &key)).await? {
             Some(last) if last.scope == erasure::ErasureScope::Document => Ok(true),
-            Some(last) if last.version > file.floor => Ok(!self
-                .is_named(shard, None, &file.document, file.name)
-                .await?
-                && was_named(shard, None, &file.document, file.name, (VersionId::ZERO, NEWEST)).await? != Some(true)),
+            Some(last) if last.version > file.floor => {
+                Ok(!self.is_named(shard, FileUser::Core, &file.document, file.name).await?
+                    && was_named(shard, Scope::Core, &file.document, file.name, (VersionId::ZERO, NEWEST)).await?
+                        != Some(true))
+            }
             Some(_) | None => Ok(false),
         }
     }
@@ -85,15 +111,16 @@ impl AttachmentService {
 /// Whether a version after one and up to another names a file. `None` if not all of them could be searched.
 pub(super) async fn was_named(
     shard: &Shard,
-    rights: Option<&Arc<Rights>>,
+    scope: Scope,
     id: &DocumentId,
     name: Attachment,
     (after, mut up_to): (VersionId, VersionId),
 ) -> Answer<Option<bool>> {
-    let (catalog, rights, (collection, key)) = (shard.state.catalog(), rights.cloned(), id.clone());
+    let catalog = shard.state.catalog();
+    let (collection, key) = id.clone();
     read_rows(shard, move |rows| {
-        let (rights, mut bytes) = (rights.as_deref(), 0);
-        if !may_read_newest(rights, &catalog, (collection, &key), rows)? {
+        let mut bytes = 0;
+        if !may_read_newest(&scope, &catalog, (collection, &key), rows)? {
             return Ok(Some(false));
         }
         let floor = erasure::floor(rows, collection, &key)?;
@@ -103,7 +130,7 @@ pub(super) async fn was_named(
                 break;
             };
             if let Some(view) = found.view.as_ref().filter(|_| found.id > after) {
-                if name.is_in(view.bytes()) && may_read(rights, &catalog, (collection, &key), Some(view)) {
+                if name.is_in(view.bytes()) && may_read(&scope, &catalog, (collection, &key), Some(view)) {
                     return Ok(Some(true));
                 }
                 bytes += view.bytes().len();

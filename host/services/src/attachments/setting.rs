@@ -13,9 +13,10 @@ use tokio::time::{Instant, timeout};
 use super::limits::{PROBE_TIMEOUT, VERIFICATION_STEP};
 use super::objects::failure;
 use super::{AttachmentService, files_in};
-use crate::consensus::network::message::{Lane, Request, RequestAdditions, RequestEnvelope, Response};
+use crate::consensus::network::call::PeerCall;
+use crate::consensus::network::message::{Lane, Response};
 use crate::shard::catalog::attachments::FileStore;
-use crate::shard::envelope::FurtherStep;
+use crate::shard::catalog::change::SettingStep;
 use crate::shard::format::Format;
 use crate::shard::keys::attachment::{self, FileState};
 
@@ -103,7 +104,7 @@ impl AttachmentService {
     }
 
     async fn log_store(&self, setting: FileStore) -> Answer<()> {
-        self.node.take_step(FurtherStep::SetFileStore(setting).into(), &Conditions::default()).await
+        self.node.take_step(SettingStep::SetFileStore(setting).into(), &Conditions::default()).await
     }
 
     /// Checks that this node can read a store.
@@ -116,15 +117,14 @@ impl AttachmentService {
     /// Most nodes must read the store, and none may fail to. One that is down checks it before its first file.
     async fn probe_all(&self, setting: &FileStore) -> Answer<()> {
         let probe = |node: NodeId| async move {
-            let with = RequestAdditions { store: Some(Box::new(setting.clone())), ..RequestAdditions::default() };
-            let (request, shard) =
-                (RequestEnvelope { request: Request::ReadIndex, with }, self.node.catalog_shard().id);
             let found = if node == self.node.id() {
                 self.probe(setting).await
             } else {
-                let called = self.node.peers().call_envelope(node, Lane::Bulk, shard, request, PROBE_TIMEOUT).await;
-                let Ok(Response::Audited(found)) = called else { return Ok(0) };
-                *found
+                let call = PeerCall::ProbeStore(Box::new(setting.clone()));
+                let called =
+                    self.node.peers().ask(node, Lane::Bulk, self.node.catalog_shard().id, call, PROBE_TIMEOUT).await;
+                let Some(found) = called.ok().and_then(Response::into_probed) else { return Ok(0) };
+                found
             };
             found.map(|()| 1).map_err(|problem| problem.about(format!("node {node}")))
         };

@@ -1,7 +1,5 @@
 //! Answers the requests of a transfer, within the rights of their sender.
 
-use std::sync::Arc;
-
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use skerry_api::access::{Needed, Principal, Proof, authorize};
@@ -9,6 +7,7 @@ use skerry_api::attachments::routes::FileService;
 use skerry_api::attachments::{
     Answer, FileCall, FileId, FileReply, FileRequest, Naming, Parts, not_named, not_offered, unavailable,
 };
+use skerry_channel::authority::Scope;
 use skerry_channel::rights::Right;
 use skerry_model::attachment::{Attachment, FileHasher, PartList};
 use skerry_model::problem::{Problem, ProblemKind};
@@ -17,7 +16,7 @@ use skerry_model::{Scn, VersionId};
 use tokio::time::timeout;
 
 use super::limits::{BEGUN_PARTS_MAX, ROW_CHANGES_MAX, UPLOAD_TIME_MAX};
-use super::naming::{NEWEST, was_named};
+use super::naming::{FileUser, NEWEST, was_named};
 use super::objects::Objects;
 use super::{AttachmentService, read_rows};
 use crate::documents::requests::collection_at;
@@ -30,8 +29,7 @@ use crate::shard::{DocumentId, read};
 /// The document of a request, in a shard that is current.
 struct Holder<'a> {
     service: &'a AttachmentService,
-    /// `None` for a linked cluster, which has checked the rights of its own clients.
-    sender: Option<&'a Principal>,
+    sender: FileUser<'a>,
     at: Address,
     shard: &'a Shard,
     id: DocumentId,
@@ -54,7 +52,9 @@ impl FileService for AttachmentService {
                     }
                     self.serve_link(from, call).await
                 }
-                FileCall::File { file, as_of, request } => self.serve(Some(sender), file, as_of, request).await,
+                FileCall::File { file, as_of, request } => {
+                    self.serve(FileUser::Client(sender), file, as_of, request).await
+                }
             }
         })
     }
@@ -66,7 +66,7 @@ impl FileService for AttachmentService {
         mut parts: Parts<'a>,
     ) -> BoxFuture<'a, Answer<Attachment>> {
         Box::pin(async move {
-            let holder = self.holder(Some(sender), at, None).await?;
+            let holder = self.holder(FileUser::Client(sender), at, None).await?;
             holder.check_writer(true).await?;
             let (objects, upload) = (self.objects(holder.shard.id).await?, self.new_upload());
             let stored = async {
@@ -95,7 +95,7 @@ impl FileService for AttachmentService {
 impl AttachmentService {
     pub(super) fn serve<'a>(
         &'a self,
-        sender: Option<&'a Principal>,
+        sender: FileUser<'a>,
         FileId { at, name }: FileId,
         as_of: Option<String>,
         request: FileRequest,
@@ -115,7 +115,7 @@ impl AttachmentService {
                         Naming::Earlier(timeline) if timeline != self.node.timeline() => {
                             return Err(unavailable("the core is on another timeline"));
                         }
-                        Naming::Earlier(_) => holder.check_named(None, name).await?,
+                        Naming::Earlier(_) => holder.check_named(FileUser::Core, name).await?,
                         Naming::Later => {}
                     }
                     let (objects, new) =
@@ -127,12 +127,7 @@ impl AttachmentService {
         })
     }
 
-    async fn holder<'a>(
-        &'a self,
-        sender: Option<&'a Principal>,
-        at: Address,
-        as_of: Option<String>,
-    ) -> Answer<Holder<'a>> {
+    async fn holder<'a>(&'a self, sender: FileUser<'a>, at: Address, as_of: Option<String>) -> Answer<Holder<'a>> {
         let shard = self.node.shard_of(&at.collection, &at.key);
         let wanted = as_of.map_or(Consistency::Linearizable, |moment| Consistency::AsOf(Moment(moment)));
         // The upload may have ended after that moment.
@@ -142,7 +137,7 @@ impl AttachmentService {
             Some(version) => collection_at(&shard.state.store(), &catalog, &at.collection, version)?.id,
             None => known(&catalog, &at.collection)?.id,
         };
-        if sender.is_none() && known(&catalog, &at.collection)?.shared().is_none() {
+        if matches!(sender, FileUser::Core) && known(&catalog, &at.collection)?.shared().is_none() {
             return Err(Problem::new(ProblemKind::NotAllowed, format!("{} is a local collection", at.collection)));
         }
         let as_of = as_of.map_or(NEWEST, |version| VersionId::last_of(version.scn));
@@ -179,7 +174,7 @@ impl Holder<'_> {
     async fn check_writer(&self, will_name: bool) -> Answer<()> {
         let (Self { at, shard, .. }, (collection, key)) = (self, self.id.clone());
         let (head, newest) = read_rows(shard, move |rows| read::newest(rows, collection, &key)).await?.unzip();
-        if let Some(sender) = self.sender {
+        if let FileUser::Client(sender) = self.sender {
             authorize(sender.clone(), Needed::SomeWrite(at.collection.clone()))?;
             if will_name {
                 let catalog = shard.state.catalog();
@@ -191,13 +186,17 @@ impl Holder<'_> {
         if head.is_some_and(|head| head.is_erased()) { Err(Problem::erased()) } else { Ok(()) }
     }
 
-    async fn check_named(&self, reader: Option<&Principal>, name: Attachment) -> Answer<()> {
-        let (Self { service, shard, id, at, .. }, rights) = (self, reader.map(|reader| &reader.rights));
-        // The right to a key also covers the past of a deleted collection.
-        let of_past =
-            rights.filter(|rights| !rights.include(&Right::to_read(at.collection.clone(), &at.key))).map(Arc::clone);
-        let is_named = service.is_named(shard, rights, id, name).await?
-            || was_named(shard, of_past.as_ref(), id, name, (VersionId::ZERO, self.as_of)).await? == Some(true);
+    async fn check_named(&self, reader: FileUser<'_>, name: Attachment) -> Answer<()> {
+        let Self { service, shard, id, at, .. } = self;
+        let of_past = match reader {
+            // The right to a key also covers the past of a deleted collection.
+            FileUser::Client(sender) if sender.rights.include(&Right::to_read(at.collection.clone(), &at.key)) => {
+                Scope::KeyChecked
+            }
+            FileUser::Client(_) | FileUser::Core => reader.scope(),
+        };
+        let is_named = service.is_named(shard, reader, id, name).await?
+            || was_named(shard, of_past, id, name, (VersionId::ZERO, self.as_of)).await? == Some(true);
         is_named.then_some(()).ok_or_else(|| not_named(&FileId { at: at.clone(), name }))
     }
 
@@ -207,7 +206,7 @@ impl Holder<'_> {
             Some(_) | None => None,
         };
         // Administrators also read the files of documents that linked clusters could not merge.
-        if row.is_none() || self.sender.is_some_and(|sender| !sender.rights.are_all()) {
+        if row.is_none() || matches!(self.sender, FileUser::Client(sender) if !sender.rights.are_all()) {
             self.check_named(self.sender, name).await?;
         }
         row.ok_or_else(Problem::attachment_pending)
@@ -243,7 +242,7 @@ impl Holder<'_> {
                     continue;
                 }
                 // Otherwise linked clusters would keep each other's garbage alive.
-                Some(row) if self.sender.is_none() => row.clone(),
+                Some(row) if matches!(self.sender, FileUser::Core) => row.clone(),
                 Some(row) => StoredFile { state: FileState::InUse, floor: row.floor.max(new.floor), ..row.clone() },
                 None => new.clone(),
             };

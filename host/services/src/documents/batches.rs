@@ -151,9 +151,9 @@ fn evaluate(
         return None;
     }
     let working = WorkingDocument::strict_with_head(rows, collection, key, stored, &requests).ok()?;
-    let writes = [(&batched.write.request, &batched.write.sender)];
+    let writes = [(&batched.write.request, &batched.write.authority)];
     let mut evaluation = evaluate_writes_within(rows, context, collection, working, &writes);
-    Some((evaluation.answers.pop()?.ok()?.change, evaluation.effect?.by(batched.write.sender.writer.as_ref())))
+    Some((evaluation.answers.pop()?.ok()?.change, evaluation.effect?.by(batched.write.authority.encoded_writer())))
 }
 
 fn respond(context: &Context, (BatchedWrite { id, write, _latch: latch }, change): Accepted, version: VersionId) {

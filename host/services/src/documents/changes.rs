@@ -15,6 +15,7 @@ use serde_json::{Map, Value};
 use skerry_api::limits::PAGE_BYTES_MAX;
 use skerry_api::memory::{ANSWERS, Reserved};
 use skerry_api::routes::SelectedDocuments;
+use skerry_channel::authority::Scope;
 use skerry_channel::rights::Rights;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Consistency, ETag, Listed, Moment, SCAN_BYTES_TARGET, SCAN_LIMIT_MAX, Scan};
@@ -234,11 +235,14 @@ fn check_kept(rows: &ShardStore, after: VersionId) -> Result<(), Problem> {
 }
 
 impl Changes {
-    /// The same feed for a reader whose rights have selectors.
+    /// Narrows the feed to a scope.
     #[doc(hidden)]
     #[must_use]
-    pub fn within(self, rights: Option<Arc<Rights>>, documents: Arc<dyn SelectedDocuments>) -> Self {
-        Self { selected: rights.map(|rights| Selected { rights, documents }), ..self }
+    pub fn within(self, scope: Scope, documents: Arc<dyn SelectedDocuments>) -> Self {
+        match scope {
+            Scope::KeyChecked | Scope::Core => self,
+            Scope::ByContent(rights) => Self { selected: Some(Selected { rights, documents }), ..self },
+        }
     }
 
     /// Waits for the next lines. They end with the cursor after them.
@@ -386,7 +390,8 @@ impl Changes {
                 break;
             }
             let deleting = self.deleting.remove(&shard.id);
-            let wanted = (self.filter.clone(), self.selected.as_ref().map(|selected| Arc::clone(&selected.rights)));
+            let scope = self.selected.as_ref().map_or(Scope::KeyChecked, |selected| Scope::of(&selected.rights));
+            let wanted = (self.filter.clone(), scope);
             let reader = Reader::new(shard, node.timeline(), wanted, (*after, self.cut), deleting);
             let read = compute(node.readers(), move || reader.read(SCAN_BYTES_TARGET - bytes)).await;
             let failed =

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use skerry_api::bodies::{ConflictPage, ConflictedDocument};
-use skerry_channel::rights::Rights;
+use skerry_channel::authority::Scope;
 use skerry_model::policy::ConflictCount;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, ConflictReport, Consistency};
@@ -25,10 +25,10 @@ use crate::shard::read;
 use crate::shard::record::Effect;
 
 impl DocumentService {
-    /// The conflicts of a document that rights with selectors must cover. A deleted document is found while it has a question.
+    /// The conflicts of a document that the scope must cover. A deleted document is found while it has a question.
     pub(crate) async fn conflicts_within(
         &self,
-        rights: Option<&Rights>,
+        scope: &Scope,
         at: Address,
         consistency: Consistency,
     ) -> Result<ConflictReport, Problem> {
@@ -44,9 +44,9 @@ impl DocumentService {
             let Some((head, newest)) = read::newest(&rows, collection.id, &key)? else { return Ok(None) };
             let past = as_of.map(|version| read::version_at(&rows, collection.id, &key, version)).transpose()?;
             let place = (collection.id, &key);
-            let is_readable = may_read_conflicts(rights, catalog, place, &rows)?;
+            let is_readable = may_read_conflicts(scope, catalog, place, &rows)?;
             let seen = past.unwrap_or(Some(newest)).filter(|seen| match &seen.view {
-                Some(view) => is_readable && may_read(rights, catalog, place, Some(view)),
+                Some(view) => is_readable && may_read(scope, catalog, place, Some(view)),
                 None => is_readable && seen.version.conflicts > 0 && seen.id == head.version,
             });
             Ok::<_, read::Error>(seen.map(|seen| (head, seen)))
@@ -59,21 +59,12 @@ impl DocumentService {
         self.evaluator.run(plugin, head.stored.bytes as usize, job).await.ok_or_else(failed)?
     }
 
-    /// Reads a page of up to `limit` documents. The document that has waited longest comes first.
-    pub async fn conflicted(
-        &self,
-        filter: &Filter,
-        cursor: Option<&str>,
-        limit: usize,
-    ) -> Result<ConflictPage, Problem> {
-        self.conflicted_within(None, (filter, None), cursor, limit).await
-    }
-
-    /// The same, with the documents that rights with selectors cover. `waiting` selects by whether they wait for a person.
+    /// Reads a page of up to `limit` documents within a scope. The document that has waited longest comes first. `waiting` selects by
+    /// whether they wait for a person.
     #[doc(hidden)]
     pub async fn conflicted_within(
         &self,
-        rights: Option<Arc<Rights>>,
+        scope: &Scope,
         (filter, waiting): (&Filter, Option<bool>),
         cursor: Option<&str>,
         limit: usize,
@@ -82,7 +73,7 @@ impl DocumentService {
         let mut oldest = BTreeMap::new();
         for shard in self.node.shards() {
             // One more document tells whether there is another page.
-            oldest.extend(self.conflicted_in(shard, (filter, &rights, waiting), after.as_ref(), limit + 1).await?);
+            oldest.extend(self.conflicted_in(shard, (filter, scope, waiting), after.as_ref(), limit + 1).await?);
         }
         let last = oldest.keys().take(limit).next_back().filter(|_| oldest.len() > limit);
         let cursor = last.map(|last| hex::encode(conflict::key(last)));
@@ -93,7 +84,7 @@ impl DocumentService {
     async fn conflicted_in(
         &self,
         shard: &Shard,
-        (filter, rights, waiting): (&Filter, &Option<Arc<Rights>>, Option<bool>),
+        (filter, scope, waiting): (&Filter, &Scope, Option<bool>),
         after: Option<&IndexPosition>,
         limit: usize,
     ) -> Result<BTreeMap<IndexPosition, ConflictedDocument>, Problem> {
@@ -113,13 +104,15 @@ impl DocumentService {
         };
         let (mut oldest, mut rest) = (BTreeMap::new(), Some(range));
         while let Some(range) = rest {
-            let (rows, rights, present) = (rows.clone(), rights.clone(), Arc::clone(&catalog));
+            let rows = rows.clone();
+            let scope = scope.clone();
+            let present = Arc::clone(&catalog);
             let search = move || {
                 let mut step = source.search_counts(&rows, range, SCAN_STEP)?;
                 for (at, conflicts) in std::mem::take(&mut step.documents) {
                     let conflicts = ConflictCount(conflicts);
                     if waiting.is_none_or(|wanted| wanted == conflicts.waits())
-                        && may_read_conflicts(rights.as_deref(), &present, (at.collection, &at.key), &rows)?
+                        && may_read_conflicts(&scope, &present, (at.collection, &at.key), &rows)?
                     {
                         step.documents.push((at, conflicts.open()));
                     }

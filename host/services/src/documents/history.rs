@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use skerry_api::bodies::PastVersion;
 use skerry_api::issuers::{HistoryWithUsers, VersionWithUser};
-use skerry_channel::rights::Rights;
+use skerry_channel::authority::Scope;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Moment, SCAN_BYTES_TARGET};
 use skerry_model::{CollectionId, DocumentKey, Scn, Timeline, VersionId};
@@ -35,16 +35,11 @@ pub struct HistoryRequest {
 const NEWEST: VersionId = VersionId::last_of(Scn::from_bits(u64::MAX));
 
 impl DocumentService {
-    /// Reads a page of a document's versions, newest first.
-    pub async fn history(&self, at: Address, wanted: HistoryRequest) -> Result<HistoryWithUsers, Problem> {
-        self.history_within(None, at, wanted).await
-    }
-
-    /// The same, with the versions that rights with selectors cover. They must also cover the newest one.
+    /// Reads a page of the versions that a scope covers, newest first. It must also cover the newest one.
     #[doc(hidden)]
     pub async fn history_within(
         &self,
-        rights: Option<Arc<Rights>>,
+        scope: Scope,
         at: Address,
         wanted: HistoryRequest,
     ) -> Result<HistoryWithUsers, Problem> {
@@ -63,11 +58,11 @@ impl DocumentService {
             None => (known(&catalog, &at.collection)?.id, from),
         };
         let (timeline, rows, key) = (self.node.timeline(), shard.state.store(), at.key.clone());
-        let is_readable = may_read_newest(rights.as_deref(), &catalog, (collection, &key), &rows);
+        let is_readable = may_read_newest(&scope, &catalog, (collection, &key), &rows);
         if !is_readable.map_err(|error| storage_problem(&error))? {
             return Err(not_found(&at));
         }
-        let reader = Reader { timeline, rows, collection, key, rights, catalog };
+        let reader = Reader { timeline, rows, collection, key, scope, catalog };
         let read = compute(self.node.readers(), move || reader.page(from, &wanted)).await;
         let failed = || Problem::new(ProblemKind::Internal, "the history could not be read; the log has the details");
         let history = read.ok_or_else(failed)?.map_err(|error| storage_problem(&error))?;
@@ -83,7 +78,7 @@ struct Reader {
     rows: ShardStore,
     collection: CollectionId,
     key: DocumentKey,
-    rights: Option<Arc<Rights>>,
+    scope: Scope,
     catalog: Arc<Catalog>,
 }
 
@@ -99,12 +94,12 @@ impl Reader {
             }
             let stored = version::decode(&row)?;
             page.cursor = stored.previous.filter(|previous| *previous >= floor).map(|previous| previous.to_string());
-            let view = match wanted.with_values || self.rights.is_some() {
+            let view = match wanted.with_values || self.scope.is_by_content() {
                 true => read::version(&self.rows, self.collection, &self.key, id)?.view,
                 false => None,
             };
             bytes += view.as_ref().map_or(0, |view| view.bytes().len());
-            if !may_read(self.rights.as_deref(), &self.catalog, (self.collection, &self.key), view.as_ref()) {
+            if !may_read(&self.scope, &self.catalog, (self.collection, &self.key), view.as_ref()) {
                 continue;
             }
             let version = PastVersion {

@@ -2,6 +2,7 @@
 
 mod batches;
 pub mod changes;
+mod compat;
 pub mod conflicts;
 pub mod copies;
 pub mod history;
@@ -25,7 +26,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use skerry_channel::user::User;
+use skerry_channel::authority::Authority;
 use skerry_model::engine::{Author, MergeDocument};
 use skerry_model::{ClusterId, CollectionId, DocumentKey, Incarnation, Nonce, ShardId, Timeline, VersionId, Writer};
 use skerry_store::Batch;
@@ -118,11 +119,11 @@ impl DocumentService {
         self.live.bytes()
     }
 
-    /// What a write carries of its writer, who is the operator if there is no signature. Nodes before format 16 know only users.
-    pub(crate) fn signed(&self, signature: Option<User>) -> Option<User> {
+    /// The authority with which a write travels. Nodes before format 16 know no signatures.
+    pub(crate) fn forwarded(&self, authority: Authority) -> Authority {
         match self.node.catalog_shard().state.catalog().format >= Format::SELECTORS {
-            true => Some(signature.unwrap_or_else(User::operator)),
-            false => signature?.signed_in(),
+            true => authority,
+            false => authority.without_signature(),
         }
     }
 

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use parking_lot::Mutex;
 
+use skerry_channel::authority::Authority;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{WriteRequest, Written};
 use tokio::sync::oneshot;
 
 use crate::documents::limits::{DOCUMENT_QUEUE_BYTES_MAX, DOCUMENT_QUEUE_MAX};
-use crate::evaluate::Sender;
 use crate::node::refused::Refused;
 use crate::shard::DocumentId;
 
@@ -38,7 +38,7 @@ impl Queue {
 
 pub(super) struct QueuedWrite {
     pub(super) request: WriteRequest,
-    pub(super) sender: Sender,
+    pub(super) authority: Authority,
     pub(super) answer: oneshot::Sender<WriteAnswer>,
     /// How much the write counts towards the limit of its queue.
     pub(super) bytes: usize,
@@ -99,7 +99,7 @@ impl Queues {
 
 impl QueuedWrite {
     /// A copy of what the evaluation needs.
-    pub(super) fn for_evaluation(&self) -> (WriteRequest, Sender) {
-        (self.request.clone(), self.sender.clone())
+    pub(super) fn for_evaluation(&self) -> (WriteRequest, Authority) {
+        (self.request.clone(), self.authority.clone())
     }
 }

@@ -15,9 +15,9 @@ use super::write_path::panicked;
 use crate::env::executor::compute;
 use crate::evaluate::refused::may_decide;
 use crate::evaluate::storage_problem;
-use crate::node::Node;
-use crate::shard::envelope::FurtherEffect;
+use crate::node::{Node, Shard};
 use crate::shard::keys::refused::{self, ListedWork};
+use crate::shard::log_effect::RepeatableEffect;
 use crate::shard::read;
 
 /// In the order of the ids.
@@ -82,23 +82,30 @@ impl DocumentService {
     #[doc(hidden)]
     pub async fn discard_work(&self, shard: ShardId, id: Nonce) -> Result<(), Problem> {
         let shard = self.node.shard(shard).expect("the shard has listed the work");
-        self.node.log_further(shard, FurtherEffect::DiscardWork(vec![id])).await?;
+        self.node.log(shard, RepeatableEffect::DiscardWork(vec![id])).await?;
         match refused::consumed(&shard.state.store(), id).map_err(|error| storage_problem(&error))? {
             Some(WorkFate::Discarded) => Ok(()),
             _ => Err(not_listed(id)),
         }
     }
 
-    /// Runs `read` aside, once this node has all writes that were answered.
+    /// Runs `read` aside, once this node has all writes that were answered. No read lease covers the lists.
     async fn read_everywhere<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Node) -> Result<T, read::Error> + Send + 'static,
     ) -> Result<T, Problem> {
         let node = self.node.clone();
-        try_join_all(node.shards().iter().map(|shard| node.be_current(shard, None))).await?;
+        try_join_all(node.shards().iter().map(|shard| catch_up_with_work(&node, shard))).await?;
         let read = compute(self.node.readers(), move || read(&node)).await;
         read.ok_or_else(panicked)?.map_err(|error| storage_problem(&error))
     }
+}
+
+/// Waits until this node has the list of refused work with every decision that was answered before the call.
+pub(crate) async fn catch_up_with_work(node: &Node, shard: &Shard) -> Result<(), Problem> {
+    node.read_index(shard).await?;
+    // An apply consumes its work when its intents are resolved.
+    shard.await_all_writers().await
 }
 
 /// A transaction stays whole, so it needs the rights for all its documents.

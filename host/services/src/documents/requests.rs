@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use skerry_api::documents::Documents;
+use skerry_channel::authority::{Authority, Scope, Signature};
 use skerry_channel::rights::Rights;
 use skerry_channel::user::User;
 use skerry_model::engine::{Settled, Settlement, Write};
@@ -21,9 +22,10 @@ use tokio::time::Instant;
 use super::DocumentService;
 use super::queues::QueuedWrite;
 use super::recent::DocumentState;
-use crate::consensus::network::message::{Lane, Request, RequestAdditions, RequestEnvelope, Response};
+use crate::consensus::network::call::PeerCall;
+use crate::consensus::network::message::{Lane, Response};
 use crate::documents::limits::TRANSACTION_PATIENCE;
-use crate::evaluate::{Sender, automerge_id, etag, storage_problem};
+use crate::evaluate::{automerge_id, etag, storage_problem};
 use crate::fusion::slots::Slot;
 use crate::node::Shard;
 use crate::node::limits::PROPOSAL_TIMEOUT;
@@ -34,6 +36,7 @@ use crate::shard::keys::catalog as catalog_rows;
 use crate::shard::keys::horizon::{self, Horizon};
 use crate::shard::read::{self, VersionedView};
 
+/// The caller has checked the rights by the key. It writes as the operator, or as a user without roles.
 impl Documents for DocumentService {
     async fn get(&self, at: Address, consistency: Consistency) -> Result<Read, Problem> {
         let shard = self.node.shard_of(&at.collection, &at.key);
@@ -75,7 +78,7 @@ impl Documents for DocumentService {
     }
 
     fn write(&self, at: Address, request: WriteRequest) -> impl Future<Output = Result<Written, Problem>> + Send {
-        self.write_as(None, at, request)
+        self.write_within(Authority::operator(), at, request)
     }
 
     fn write_as(
@@ -84,7 +87,8 @@ impl Documents for DocumentService {
         at: Address,
         request: WriteRequest,
     ) -> impl Future<Output = Result<Written, Problem>> + Send {
-        self.write_within(None, user.map(|user| User::signature(user.as_str(), &Rights::none())), at, request)
+        let signature = user.map_or_else(Signature::operator, |user| Signature::new(user.as_str(), &Rights::none()));
+        self.write_within(Authority::Client { signature, scope: Scope::KeyChecked }, at, request)
     }
 
     async fn scan(&self, collection: CollectionName, scan: Scan) -> Result<Page, Problem> {
@@ -96,7 +100,7 @@ impl Documents for DocumentService {
     }
 
     async fn conflict_report(&self, at: Address, consistency: Consistency) -> Result<ConflictReport, Problem> {
-        self.conflicts_within(None, at, consistency).await
+        self.conflicts_within(&Scope::KeyChecked, at, consistency).await
     }
 }
 
@@ -202,30 +206,24 @@ impl DocumentService {
         seen.view.map(|view| Read { view, stamp, conflicts, fallback })
     }
 
-    /// Has the leader carry out a write. It comes with the `rights` of its sender if they depend on the document.
+    /// Has the leader carry out a write.
     pub(crate) async fn write_within(
         &self,
-        rights: Option<Arc<Rights>>,
-        user: Option<User>,
+        authority: Authority,
         at: Address,
         request: WriteRequest,
     ) -> Result<Written, Problem> {
-        let (shard, user) = (self.node.shard_of(&at.collection, &at.key), self.signed(user));
-        let here = || self.write_here_within(shard, rights.clone(), user.clone(), at.clone(), request.clone());
-        let asked = || {
-            let request = match &user {
-                Some(user) => Request::WriteAs(user.clone(), at.clone(), request.clone()),
-                None => Request::Write(at.clone(), request.clone()),
-            };
-            RequestEnvelope { request, with: RequestAdditions::within(rights.clone()) }
-        };
+        let shard = self.node.shard_of(&at.collection, &at.key);
+        let authority = self.forwarded(authority);
+        let here = || self.write_here_within(shard, authority.clone(), at.clone(), request.clone());
+        let asked = || PeerCall::Write { authority: authority.clone(), at: at.clone(), request: request.clone() };
         let answer = |response| match response {
             Response::Written(written) => Some(*written),
             _ => None,
         };
         let give_up = Instant::now() + TRANSACTION_PATIENCE;
         loop {
-            match self.node.envelope_at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, asked, answer).await {
+            match self.node.call_at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, asked, answer).await {
                 // The leader answers `locked` after a short wait, because a long silence would look like a fault.
                 Err(problem) if problem.kind == ProblemKind::Locked && Instant::now() < give_up => {}
                 written => return written,
@@ -234,30 +232,17 @@ impl DocumentService {
     }
 
     /// Answers a write on the leader.
-    pub async fn write_here(
-        &self,
-        shard: &Arc<Shard>,
-        user: Option<User>,
-        at: Address,
-        request: WriteRequest,
-    ) -> Result<Written, Refused> {
-        self.write_here_within(shard, None, user, at, request).await
-    }
-
-    /// The same, with the rights of the sender if they depend on the document.
     #[doc(hidden)]
     pub async fn write_here_within(
         &self,
         shard: &Arc<Shard>,
-        rights: Option<Arc<Rights>>,
-        user: Option<User>,
+        authority: Authority,
         at: Address,
         request: WriteRequest,
     ) -> Result<Written, Refused> {
         let collection = self.collection_here(shard, &at.collection).await?;
         let (answer, answered) = oneshot::channel();
-        let write =
-            QueuedWrite { bytes: size_of(&request.write), request, sender: Sender { rights, writer: user }, answer };
+        let write = QueuedWrite { bytes: size_of(&request.write), request, authority, answer };
         self.submit(shard, (collection, at.key), write);
         answered.await.unwrap_or_else(|_dropped| Err(unknown_outcome().into()))
     }

@@ -5,6 +5,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
+use skerry_channel::authority::Authority;
 use skerry_channel::user::User;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::{DocumentChange, Stamp, VersionState, WriteRequest, Written};
@@ -16,7 +17,7 @@ use super::limits::EVALUATED_INLINE_BYTES_MAX;
 use super::queues::QueuedWrite;
 use super::write_path::{Footprint, LatchedWrite, Loader, WriteAttempt, behind, collection_deleted};
 use crate::evaluate::{
-    Context, EvaluatedWrite, Sender, WorkingDocument, WriteEvaluation, etag, evaluate_writes_within, storage_problem,
+    Context, EvaluatedWrite, WorkingDocument, WriteEvaluation, etag, evaluate_writes_within, storage_problem,
 };
 use crate::node::Shard;
 use crate::node::limits::EVALUATIONS_MAX;
@@ -171,8 +172,8 @@ async fn evaluate(
     attempt.evaluate(permit, job).await?
 }
 
-fn borrowed(writes: &[(WriteRequest, Sender)]) -> Vec<(&WriteRequest, &Sender)> {
-    writes.iter().map(|(request, sender)| (request, sender)).collect()
+fn borrowed(writes: &[(WriteRequest, Authority)]) -> Vec<(&WriteRequest, &Authority)> {
+    writes.iter().map(|(request, authority)| (request, authority)).collect()
 }
 
 /// Names the writer of each write in the version that it has made.
@@ -183,7 +184,7 @@ fn with_users(
 ) -> DocumentEffect {
     for (write, answer) in batch.iter().zip(answers) {
         if let (Some(user), Ok(EvaluatedWrite { change, position: Some(position) })) =
-            (write.sender.writer.as_ref().and_then(User::stored), answer)
+            (write.authority.encoded_writer().and_then(User::stored), answer)
             && *change != DocumentChange::Unchanged
         {
             effect.users.resize(effect.versions.len(), None);

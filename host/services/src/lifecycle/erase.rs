@@ -10,7 +10,8 @@ use tokio::time::sleep;
 
 use super::LifecycleService;
 use super::limits::ERASURE_POLL;
-use crate::consensus::network::message::{Request, RequestAdditions, RequestEnvelope, Response};
+use crate::consensus::network::call::PeerCall;
+use crate::consensus::network::message::Response;
 use crate::documents::write_path::Loader;
 use crate::evaluate::{removal, storage_problem};
 use crate::messages::Lane;
@@ -19,10 +20,10 @@ use crate::node::limits::PROPOSAL_TIMEOUT;
 use crate::node::refused::Refused;
 use crate::node::steps::known;
 use crate::shard::catalog::Collection;
-use crate::shard::envelope::FurtherEffect;
 use crate::shard::format::Format;
 use crate::shard::keys::erasure::{self, Erasure, ErasureScope};
 use crate::shard::keys::refused;
+use crate::shard::log_effect::RepeatableEffect;
 use crate::shard::{DocumentId, read};
 
 impl LifecycleService {
@@ -45,11 +46,11 @@ impl LifecycleService {
         }
         for (shard, ids) in by_shard.values() {
             let here = || self.erase_here(shard, scope, ids);
-            let with = || RequestAdditions { erase: Some((scope, ids.clone())), ..RequestAdditions::default() };
-            let asked = || RequestEnvelope { request: Request::ReadIndex, with: with() };
-            let answer = |response| if let Response::Token(index) = response { Some(*index) } else { None };
-            let index =
-                self.node.envelope_at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, asked, answer).await?;
+            let call = || PeerCall::Erase { scope, documents: ids.clone() };
+            let index = self
+                .node
+                .call_at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, call, Response::into_logged)
+                .await?;
             self.node.await_applied(shard, index).await?;
         }
         let finished = async {
@@ -96,7 +97,7 @@ impl LifecycleService {
             }
             let hide =
                 |((collection, key), version)| Erasure { collection, key, scope, version, epoch: Epoch::default() };
-            self.node.log_further_here(shard, FurtherEffect::HideHistory(made.into_iter().map(hide).collect())).await
+            self.node.log_here(shard, RepeatableEffect::HideHistory(made.into_iter().map(hide).collect())).await
         })
     }
 
@@ -186,7 +187,7 @@ impl LifecycleService {
         };
         let ids = self.read_aside(find).await?;
         if !ids.is_empty() {
-            self.node.log_further(shard, FurtherEffect::DiscardWork(ids)).await?;
+            self.node.log(shard, RepeatableEffect::DiscardWork(ids)).await?;
         }
         self.links.discard_erased(shard).await
     }

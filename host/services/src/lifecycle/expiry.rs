@@ -23,8 +23,8 @@ use crate::node::refused::Refused;
 use crate::node::steps::known;
 use crate::shard::DocumentId;
 use crate::shard::catalog::Collection;
+use crate::shard::catalog::change::SettingStep;
 use crate::shard::catalog::expiry::Expiry;
-use crate::shard::envelope::FurtherStep;
 
 impl LifecycleService {
     pub async fn expiry(&self, name: &CollectionName) -> Result<ExpiryStatus, Problem> {
@@ -55,7 +55,7 @@ impl LifecycleService {
                 self.queries.create_index(&name, IndexDefinition { name: free.parse()?, fields }).await?;
             }
         }
-        self.node.take_step(FurtherStep::SetExpiry { name, expiry }.into(), &Conditions::default()).await
+        self.node.take_step(SettingStep::SetExpiry { name, expiry }.into(), &Conditions::default()).await
     }
 
     pub(super) async fn delete_expired(self, shard: Arc<Shard>) {

@@ -12,9 +12,9 @@ use super::limits::{ERASURE_POLL, SCRUB_REST_MAX, SCRUB_RETRY_MAX};
 use crate::documents::limits::SCAN_STEP;
 use crate::evaluate::storage_problem;
 use crate::node::Shard;
-use crate::shard::envelope::FurtherEffect;
 use crate::shard::format::Format;
 use crate::shard::keys::{answer, erasure, horizon};
+use crate::shard::log_effect::RepeatableEffect;
 use crate::shard::read::{self, Error};
 
 impl LifecycleService {
@@ -61,7 +61,12 @@ impl LifecycleService {
             return Ok(false);
         }
         for (shard, up_to) in due {
-            self.node.log_further(shard, FurtherEffect::Scrubbed(self.node.id(), self.node.timeline(), *up_to)).await?;
+            self.node
+                .log(
+                    shard,
+                    RepeatableEffect::Scrubbed { node: self.node.id(), timeline: self.node.timeline(), up_to: *up_to },
+                )
+                .await?;
         }
         Ok(true)
     }

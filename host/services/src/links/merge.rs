@@ -212,7 +212,6 @@ impl LinkService {
             LinkRequest::Pulled(effect) => Some(Effect::Pulled(effect)),
             LinkRequest::Chunk(digest, chunk) => self.chunk_effect(shard, digest, chunk).await?,
         };
-        self.node.check_disk(shard)?;
         if let Some(effect) = effect
             && let Proposed::Installed(logged) = self.node.propose(shard, effect).await?
         {

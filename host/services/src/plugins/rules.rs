@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use skerry_api::rules::{RefusedWrite, RuleTrial, Verdict, WriteTrial};
-use skerry_channel::user::User;
+use skerry_channel::authority::Signature;
 use skerry_model::document::View;
 use skerry_model::policy::{PluginError, Policy, Resolver};
 use skerry_model::problem::{Problem, ProblemKind};
@@ -19,7 +19,7 @@ use super::limits::{DRY_RUN_DOCUMENTS_MAX, DRY_RUN_FEED_MAX, DRY_RUN_REFUSALS, D
 use crate::evaluate::storage_problem;
 use crate::node::steps::known;
 use crate::shard::catalog::Catalog;
-use crate::shard::envelope::FurtherStep;
+use crate::shard::catalog::change::SettingStep;
 use crate::shard::format::Format;
 use crate::shard::keys::catalog::format_reached_at;
 use crate::shard::keys::feed;
@@ -42,7 +42,7 @@ impl PluginService {
         if let Some((plugin, deployed)) = plugin.as_ref().and_then(|plugin| Some((plugin, catalog.plugin(plugin)?))) {
             check_has_rule(plugin, self.exports(deployed.active).await?)?;
         }
-        self.node.take_step(FurtherStep::SetRule { name, plugin }.into(), conditions).await
+        self.node.take_step(SettingStep::SetRule { name, plugin }.into(), conditions).await
     }
 
     /// Checks that the plugin of a policy is more than a write rule.
@@ -140,12 +140,12 @@ impl PluginService {
                 (Err(read::Error::Missing { .. }), _) | (_, Err(read::Error::Missing { .. })) => continue,
                 (Err(error), _) | (_, Err(error)) => return Err(storage_problem(&error)),
             };
-            let writer = after.version.user.unwrap_or_else(User::operator);
+            let writer = after.version.user.unwrap_or_else(|| Signature::operator().encoded().clone());
             let check = RuleCheck {
                 rule,
                 key: key.as_str(),
                 writer: writer.as_str(),
-                roles: writer.roles().unwrap_or_default(),
+                roles: Signature::decode(&writer).map(|signature| signature.roles()).unwrap_or_default(),
             };
             trial.checked += 1;
             let reason = match check.check(before.as_ref(), after.view.as_ref()) {

@@ -4,12 +4,14 @@ use async_trait::async_trait;
 use skerry_api::access::Principal;
 use skerry_api::documents::Documents as _;
 use skerry_api::routes::SelectedDocuments;
+use skerry_channel::authority::Scope;
 use skerry_channel::rights::Rights;
 use skerry_model::CollectionName;
 use skerry_model::policy::EngineKind;
 use skerry_model::problem::Problem;
 use skerry_model::request::{Address, ConflictReport, Consistency, Listed, Page, Read, Scan, WriteRequest, Written};
 use skerry_query::{Find, Found, Query};
+use std::sync::Arc;
 
 use super::QueryService;
 use crate::documents::requests::not_found;
@@ -39,7 +41,7 @@ impl SelectedDocuments for QueryService {
         at: Address,
         consistency: Consistency,
     ) -> Result<ConflictReport, Problem> {
-        self.documents.conflicts_within(Some(rights), at, consistency).await
+        self.documents.conflicts_within(&Scope::ByContent(Arc::new(rights.clone())), at, consistency).await
     }
 
     async fn scan(&self, rights: &Rights, collection: CollectionName, scan: Scan) -> Result<Page, Problem> {
@@ -53,7 +55,7 @@ impl SelectedDocuments for QueryService {
     }
 
     async fn write(&self, sender: &Principal, at: Address, request: WriteRequest) -> Result<Written, Problem> {
-        self.documents.write_within(sender.selectors(), Some(sender.signature()), at, request).await
+        self.documents.write_within(sender.authority(), at, request).await
     }
 
     fn restrict(&self, rights: &Rights, query: &Query) -> Query {

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use skerry_api::limits::LARGE_REQUEST_BYTES_MIN;
+use skerry_channel::call::SyncCall;
 use skerry_channel::message::{Push, Request};
 use skerry_model::problem::{Problem, ProblemKind};
 use tokio::sync::Semaphore;
@@ -85,12 +86,12 @@ impl AdmissionControl {
     /// shut out the others.
     pub(super) fn seat<'a>(
         &'a self,
-        request: &Request,
+        call: &SyncCall,
         holder: Option<&'a Arc<str>>,
         edges: usize,
     ) -> Result<Seat<'a>, Problem> {
         // Large frames have a limit of their own.
-        let count = 1 + changes_in(request).map(Bytes::len).sum::<usize>().min(LARGE_REQUEST_BYTES_MIN) / SEAT_BYTES;
+        let count = 1 + changes_in(call).map(Bytes::len).sum::<usize>().min(LARGE_REQUEST_BYTES_MIN) / SEAT_BYTES;
         let taken = self.seats.fetch_add(count, Relaxed);
         let held = holder.map(|holder| {
             *self.held.lock().entry(Arc::clone(holder)).and_modify(|held| *held += count).or_insert(count)
@@ -109,7 +110,11 @@ impl AdmissionControl {
                 "this node is full: raise --memory and its open files, or add a node"
             );
         }
-        let spare = edges.div_ceil(if matches!(request, Request::Hello(_)) { 2 * SPARE_ONE_IN } else { SPARE_ONE_IN });
+        let spare = edges.div_ceil(if matches!(call.base(), Some(Request::Hello(_))) {
+            2 * SPARE_ONE_IN
+        } else {
+            SPARE_ONE_IN
+        });
         if taken < edges + spare { Ok(seat) } else { Err(full()) }
     }
 
@@ -170,15 +175,15 @@ async fn in_turn<F: Future>(
     Ok(work.await)
 }
 
-pub(super) fn turns_for(request: &Request) -> u32 {
-    u32::try_from(1 + changes_in(request).count() / CHANGES_PER_TURN).unwrap_or(u32::MAX).min(TURNS_PER_PUSH_MAX)
+pub(super) fn turns_for(call: &SyncCall) -> u32 {
+    u32::try_from(1 + changes_in(call).count() / CHANGES_PER_TURN).unwrap_or(u32::MAX).min(TURNS_PER_PUSH_MAX)
 }
 
-fn changes_in(request: &Request) -> impl Iterator<Item = &Bytes> {
-    let pushes: &[Push] = match request {
-        Request::Push(push) => std::slice::from_ref(push),
-        Request::JointPush(joint) => &joint.parts,
-        Request::Hello(_) | Request::Pull(_) | Request::Lookup(_) => &[],
+fn changes_in(call: &SyncCall) -> impl Iterator<Item = &Bytes> {
+    let pushes: &[Push] = match call.base() {
+        Some(Request::Push(push)) => std::slice::from_ref(push),
+        Some(Request::JointPush(joint)) => &joint.parts,
+        Some(Request::Hello(_) | Request::Pull(_) | Request::Lookup(_)) | None => &[],
     };
     pushes.iter().flat_map(|push| &push.changes)
 }
@@ -233,8 +238,11 @@ mod tests {
 
     #[test]
     fn one_user_leaves_half_of_the_seats_to_the_others() {
-        let request =
-            Request::Push(Push::probe("van".parse().unwrap(), Timeline::from_bytes([0; 16]), ShardId::new(0)));
+        let request = SyncCall::from(Request::Push(Push::probe(
+            "van".parse().unwrap(),
+            Timeline::from_bytes([0; 16]),
+            ShardId::new(0),
+        )));
         let (control, user) = (AdmissionControl::default(), Arc::from("greedy"));
         let seats = [Some(&user), None]
             .map(|holder| Vec::from_iter(std::iter::from_fn(|| control.seat(&request, holder, 1_600).ok())));

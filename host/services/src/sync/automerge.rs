@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use backon::{ExponentialBuilder, Retryable};
+use skerry_channel::authority::{Authority, Scope};
 use skerry_channel::rights::{Right, Rights};
-use skerry_channel::user::User;
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::engine::json::JsonDocument;
 use skerry_model::engine::{Delta, Write};
@@ -121,8 +121,13 @@ impl SyncService {
             return Ok(rights.may_select(&Right::to_write(name.clone(), key)));
         }
         let state = &self.node.shard_of(name, key).state;
-        may_read_newest(Some(rights), &state.catalog(), (*collection, key), &state.store())
-            .map_err(|error| storage_problem(&error))
+        may_read_newest(
+            &Scope::ByContent(Arc::new(rights.clone())),
+            &state.catalog(),
+            (*collection, key),
+            &state.store(),
+        )
+        .map_err(|error| storage_problem(&error))
     }
 
     /// The newest version of a document that this node has applied.
@@ -187,27 +192,12 @@ impl SyncService {
     /// # Errors
     /// A problem if the changes are refused, or if the cluster is unavailable for longer than
     /// [`CLIENT_WRITE_PATIENCE`].
-    pub async fn merge_shared(
-        &self,
-        shared: &AutomergeDocument,
-        changes: Vec<Delta>,
-        user: Option<User>,
-    ) -> Result<(), Problem> {
-        let signature = user.map(|user| User::signature(user.as_str(), &Rights::none()));
-        self.merge_shared_within(shared, changes, signature, None).await
-    }
-
-    /// The same, with the signature of the client, and its rights if they depend on the document.
-    ///
-    /// # Errors
-    /// The same.
     #[doc(hidden)]
     pub async fn merge_shared_within(
         &self,
         shared: &AutomergeDocument,
         changes: Vec<Delta>,
-        user: Option<User>,
-        rights: Option<Arc<Rights>>,
+        authority: &Authority,
     ) -> Result<(), Problem> {
         let patience = ExponentialBuilder::default()
             .without_max_times()
@@ -216,7 +206,7 @@ impl SyncService {
         let (epoch, _) = self.epoch(shared)?;
         for delta in changes {
             let merge = || WriteRequest::new(Write::Merge { delta: delta.clone(), epoch });
-            let write = || self.documents.write_within(rights.clone(), user.clone(), shared.at.clone(), merge());
+            let write = || self.documents.write_within(authority.clone(), shared.at.clone(), merge());
             // Merging the same change twice has no effect, so a write with an unknown outcome can be repeated.
             write.retry(patience).when(may_pass).await?;
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::compat::version_with_app;
 use parking_lot::Mutex;
 use quick_cache::unsync::Cache;
 use skerry_channel::envelope::RequestAdditions;
@@ -23,9 +24,6 @@ use crate::shard::limits::VERSION_CHARS_MAX;
 use crate::shard::read;
 use crate::sync::limits::{CONTACTS_MAX, TRANSIENT_CONTACT_KEPT_MS, TRANSIENT_CONTACTS_MAX};
 
-/// A contact cannot get a further field, so the application follows the edge's version in the same text.
-const BEFORE_APP: char = '\u{1f}';
-
 /// The latest contact of each edge with this node. Of too many edges, some are forgotten.
 pub(super) struct Contacts {
     named: Mutex<Cache<Origin, Contact>>,
@@ -43,8 +41,8 @@ impl Contacts {
     fn note(&self, pull: &Pull, app: Option<&str>, now_ms: u64) {
         let report = pull.report.clone().map(|report| {
             let plain = |text: &str, most| text.chars().filter(|it| !it.is_control()).take(most).collect::<String>();
-            let mut version = plain(&report.version, VERSION_CHARS_MAX);
-            version.extend(app.map(|app| format!("{BEFORE_APP}{}", plain(app, APP_CHARS_MAX))));
+            let version = plain(&report.version, VERSION_CHARS_MAX);
+            let version = app.map(|app| version_with_app(&version, &plain(app, APP_CHARS_MAX))).unwrap_or(version);
             Report { version, ..report }
         });
         let read = pull.cursors.iter().map(reached).collect();
@@ -82,16 +80,6 @@ impl SyncService {
         let is_new = *with != RequestAdditions::default()
             && self.node.catalog_shard().state.catalog().format >= Format::SELECTORS;
         self.contacts.note(pull, is_new.then(|| with.app.as_deref().unwrap_or_default()), self.node.clock().now_ms());
-    }
-
-    /// Takes the application out of a contact. It is empty if the edge has named none, and `None` before protocol 3.
-    #[doc(hidden)]
-    pub fn take_app(contact: &mut Contact) -> Option<String> {
-        let report = contact.report.as_mut()?;
-        let (version, app) =
-            report.version.split_once(BEFORE_APP).map(|(version, app)| (version.to_owned(), app.to_owned()))?;
-        report.version = version;
-        Some(app)
     }
 
     /// The edges that this node has heard of since its start. Of the transient ones, only the latest.

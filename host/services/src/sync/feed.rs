@@ -26,7 +26,7 @@ use crate::shard::keys::fold::Fold;
 use crate::shard::keys::head::Head;
 use crate::shard::keys::{feed, head, version};
 use crate::shard::limits::{FEED_STEP, FOLD_DELTAS_MIN};
-use crate::shard::mistake::FurtherMistake;
+use crate::shard::mistake::SharedMistake;
 use crate::shard::read::{self, Deleted, Error, NewestState, StoredHead, VersionedView};
 use crate::sync::limits::{COPY_COUNTED_MAX, PULL_STEPS_MAX};
 
@@ -406,7 +406,7 @@ impl Feed<'_> {
         };
         if self.coverage(subscription, *collection, key) == Coverage::ByContent {
             let update = self.selected_update(&stored, seen, after)?;
-            return Ok(Some(update).filter(|it| matches!(it, Update::Document(_)) || !FurtherMistake::NoGone.is_made()));
+            return Ok(Some(update).filter(|it| matches!(it, Update::Document(_)) || !SharedMistake::NoGone.is_made()));
         }
         self.document(&stored, seen, after, self.echoes_to).map(Update::Document).map(Some)
     }

@@ -2,6 +2,7 @@
 
 mod admission;
 pub mod automerge;
+mod compat;
 mod contacts;
 mod control;
 pub(crate) mod cut;

@@ -21,7 +21,7 @@ use super::selected::Update;
 use crate::shard::DocumentId;
 use crate::shard::keys::feed::Tie;
 use crate::shard::limits::FEED_STEP;
-use crate::shard::mistake::FurtherMistake;
+use crate::shard::mistake::SharedMistake;
 use crate::shard::read::Error;
 
 /// If the documents do not fit, the next attempt takes this many times fewer SCNs, and so fewer changes of each document.
@@ -107,7 +107,7 @@ impl<'a> CutReader<'a> {
             let (scn, entries) = feed.next()?.expect("there is a next SCN");
             for (shard, (version, entry)) in entries {
                 let is_held = self.feeds[shard].concerns(&self.pull.subscription, version, &entry)?;
-                let counts = is_held || FurtherMistake::SeenTooEarly.is_made();
+                let counts = is_held || SharedMistake::SeenTooEarly.is_made();
                 let document =
                     counts.then_some((entry.collection, entry.key)).filter(|id| seen.insert(id.clone()) && is_held);
                 let is_piece = is_held && entry.tie == Some(Tie::Piece);
@@ -125,7 +125,7 @@ impl<'a> CutReader<'a> {
             let (last, count) = scns.last().copied().unwrap_or((end, 0));
             let scn = if backlog.is_all && count == backlog.entries.len() { end } else { last };
             let moment = Some(scn).filter(|scn| horizon.is_some_and(|horizon| *scn >= horizon));
-            let as_of = moment.filter(|_| !FurtherMistake::EdgesGetHeads.is_made());
+            let as_of = moment.filter(|_| !SharedMistake::EdgesGetHeads.is_made());
             documents = self.documents(&backlog.entries[..count], as_of, documents)?;
             if documents.len() == count {
                 let is_later = |update: &Update| as_of.is_some_and(|scn| update.scn() > scn);

@@ -39,7 +39,7 @@ use crate::node::limits::CUT_PAUSE;
 use crate::shard::DocumentId;
 use crate::shard::catalog::Catalog;
 use crate::shard::keys::fold::Fold;
-use crate::shard::mistake::FurtherMistake;
+use crate::shard::mistake::SharedMistake;
 use crate::shard::read;
 
 /// The answer to a pull.
@@ -69,12 +69,21 @@ enum Versions {
     },
 }
 
+/// Whether the answer to a pull may have the catalog.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum CatalogDelivery {
+    IfNewer,
+    /// The sender may read no collection.
+    Withheld,
+}
+
 impl SyncService {
     /// An edge that says what it has shown so far gets its documents as of a cut, and the other additions.
     pub(super) async fn pull(
         &self,
         pull: &mut Pull,
         with: &RequestAdditions,
+        catalog: CatalogDelivery,
         seat: &Seat<'_>,
     ) -> Result<Reply, Problem> {
         let lacks_room = seat.is_spare && pull.wait_ms > 0;
@@ -83,7 +92,7 @@ impl SyncService {
         if lacks_room {
             pull.wait_ms = if is_held { pull.wait_ms.min(SHORT_POLL_MS) } else { 0 };
         }
-        let Delivery { pulled, shows, delay, content } = self.deliver(pull, with).await?;
+        let Delivery { pulled, shows, delay, content } = self.deliver(pull, with, catalog).await?;
         let is_current =
             pulled.too_old.is_empty() && pulled.catalog.is_none() && !pulled.batches.iter().any(|batch| batch.more);
         let is_sent_away = lacks_room && is_current && !is_held;
@@ -106,7 +115,12 @@ impl SyncService {
         Ok(Reply { outline: AnswerEnvelope { message: Answer::Pulled(pulled), with }, content })
     }
 
-    async fn deliver(&self, pull: &mut Pull, with: &RequestAdditions) -> Result<Delivery, Problem> {
+    async fn deliver(
+        &self,
+        pull: &mut Pull,
+        with: &RequestAdditions,
+        catalog: CatalogDelivery,
+    ) -> Result<Delivery, Problem> {
         let timeline = self.node.timeline();
         if pull.cursors.len() != self.node.shards().len() {
             let (found, expected) = (pull.cursors.len(), self.node.shards().len());
@@ -138,7 +152,7 @@ impl SyncService {
             return Ok(Pulled { too_old: pull.cursors.clone(), ..Pulled::nothing(timeline) }.into());
         }
         let cursors = pull.cursors.clone();
-        let mut delivery = self.poll(pull, with).await?;
+        let mut delivery = self.poll(pull, with, catalog).await?;
         // Checked after the poll, because its batches may lead past the command. The command itself ends a poll.
         self.admit(&pull.replica)?;
         let too_old = self.before_recopy(&pull.replica, &cursors)?;
@@ -151,7 +165,12 @@ impl SyncService {
 
     /// Reads news, and waits for some if there are none. Moves the cursors of the pull past entries of the feed that are not
     /// in its subscription.
-    async fn poll(&self, pull: &mut Pull, with: &RequestAdditions) -> Result<Delivery, Problem> {
+    async fn poll(
+        &self,
+        pull: &mut Pull,
+        with: &RequestAdditions,
+        catalog: CatalogDelivery,
+    ) -> Result<Delivery, Problem> {
         let deadline = Instant::now() + Duration::from_millis(u64::from(pull.wait_ms.min(PULL_WAIT_MS_MAX)));
         let watched: Option<Vec<Scope>> = match (&with.selection, &pull.subscription) {
             _ if !follows_feeds(pull) || pull.wait_ms == 0 => None,
@@ -166,8 +185,9 @@ impl SyncService {
             progress.iter_mut().for_each(|progress| drop(progress.borrow_and_update()));
             let watcher = watched.as_ref().filter(|_| !has_moved).map(|scopes| self.watchers.watch(&self.node, scopes));
             let mut delivery = Box::pin(self.news(pull, with)).await?;
-            let catalog = self.newest_local_catalog();
-            delivery.pulled.catalog = (catalog.version > pull.catalog).then(|| catalog.for_edges());
+            let newest = self.newest_local_catalog();
+            let is_due = catalog == CatalogDelivery::IfNewer && newest.version > pull.catalog;
+            delivery.pulled.catalog = is_due.then(|| newest.for_edges());
             let Delivery { pulled: Pulled { batches, too_old, catalog, .. }, shows, delay, content } = &delivery;
             let has_documents = content.as_ref().is_some_and(|(content, _)| !content.is_empty());
             let is_news = |batch: &message::Batch| watcher.is_none() || batch.more || has_documents;
@@ -430,7 +450,7 @@ impl SyncService {
             let (feed, shard) = (&*feed, &*self.node.shards()[at]);
             let add = |after: Option<&DocumentId>, heads| feed.add_selected((shard, cursor.timeline), after, heads);
             let mut batch = feed.batch_with(cursor, &pull.subscription, manifest, add)?;
-            if FurtherMistake::SameVersionStays.is_made()
+            if SharedMistake::SameVersionStays.is_made()
                 && let Some((batch, manifest)) = batch.as_mut().zip(manifest)
             {
                 let version =

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 
+use skerry_channel::authority::{Authority, Scope};
 use skerry_channel::change::{ChainMark, Change};
 use skerry_channel::limits::INCARNATIONS_AHEAD_MAX;
 use skerry_channel::message::{Push, Pushed, Refusal, owner};
@@ -33,7 +34,7 @@ use crate::documents::write_path::{Footprint, LatchedWrite, Loader, WriteAttempt
 use crate::env::executor::compute;
 use crate::evaluate::refused::refuse_retries;
 use crate::evaluate::{
-    ByDocument, Context, Judged, PushEvaluation, Sender, WorkingDocument, by_document, check_changes, evaluate_push,
+    ByDocument, Context, Judged, PushEvaluation, WorkingDocument, by_document, check_changes, evaluate_push,
     judge_documents_within, storage_problem,
 };
 use crate::evaluator::limits::EVALUATION_THREADS;
@@ -155,7 +156,7 @@ impl SyncService {
         &'a self,
         (shard, context): (&'a Arc<Shard>, &Context),
         push: &Arc<Push>,
-        DecodedBatch { groups, refused, operations, sender }: DecodedBatch,
+        DecodedBatch { groups, refused, operations, authority }: DecodedBatch,
         (footprints, latching): (&'a [Footprint], Latching),
     ) -> Result<ControlFlow<PushStep, (LatchedGroups<'a>, Vec<Judged>)>, Refused> {
         let (unmixed, mut writes, mut judged) = (unmixed_changes(&groups), Vec::new(), vec![refused]);
@@ -171,7 +172,7 @@ impl SyncService {
             }
             let parts: Vec<_> = parts(group)
                 .into_iter()
-                .map(|part| self.judge_part(&attempt, (push, sender.clone()), &operations, part))
+                .map(|part| self.judge_part(&attempt, (push, authority.clone()), &operations, part))
                 .collect();
             for part in futures::future::join_all(parts).await {
                 judged.push(part?);
@@ -241,16 +242,17 @@ impl SyncService {
         let (mut changes, mut refused) = by_document(checked);
         let rows = self.node.shard(push.shard).expect("the push was checked").state.store();
         refuse_retries((context, &rows), push, &mut changes, &mut refused).map_err(|error| storage_problem(&error))?;
-        let sender =
-            Sender { rights: rights.have_selectors().then(|| Arc::new(rights.clone())), writer: writer.cloned() };
-        Ok(DecodedBatch { groups: by_plugin(&context.catalog, changes), refused, operations, sender })
+        let scope =
+            if rights.have_selectors() { Scope::ByContent(Arc::new(rights.clone())) } else { Scope::KeyChecked };
+        let authority = Authority::decode(writer.cloned(), scope);
+        Ok(DecodedBatch { groups: by_plugin(&context.catalog, changes), refused, operations, authority })
     }
 
     /// Judges the changes of some documents of a push. `operations` has the number of operations in each change of the push.
     async fn judge_part(
         &self,
         attempt: &WriteAttempt<'_>,
-        (push, sender): (&Arc<Push>, Sender),
+        (push, authority): (&Arc<Push>, Authority),
         operations: &[usize],
         part: ByDocument,
     ) -> Result<Judged, Problem> {
@@ -272,7 +274,7 @@ impl SyncService {
                 let new = if sizes.contains_key(&id) { None } else { WorkingDocument::unwritten(&loader.context, &id) };
                 loaded.push((new.map_or_else(|| loader.load(&id), Ok)?, changes));
             }
-            judge_documents_within(&loader.context, &push, &sender, loaded)
+            judge_documents_within(&loader.context, &push, &authority, loaded)
         };
         attempt.evaluate(permit, job).await?
     }
@@ -366,7 +368,7 @@ pub(super) struct DecodedBatch {
     pub(super) refused: Judged,
     /// The number of operations in each change.
     pub(super) operations: Vec<usize>,
-    pub(super) sender: Sender,
+    pub(super) authority: Authority,
 }
 
 impl DecodedBatch {

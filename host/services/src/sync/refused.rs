@@ -14,9 +14,9 @@ use super::SyncService;
 use super::frames::failed;
 use crate::env::executor::compute;
 use crate::evaluate::storage_problem;
-use crate::shard::envelope::FurtherEffect;
 use crate::shard::format::Format;
 use crate::shard::keys::refused::{self, ListedWork, Room};
+use crate::shard::log_effect::RepeatableEffect;
 use crate::shard::read;
 
 impl SyncService {
@@ -43,7 +43,7 @@ impl SyncService {
         try_join_all(homes.into_iter().map(|home| self.node.read_index(shard(home)))).await?;
         let (service, asked, sender) = (self.clone(), Arc::clone(&report), sender.clone());
         let effects = self.read_aside(move || service.effects(&asked, &replica, &sender)).await?;
-        try_join_all(effects.into_iter().map(|(home, effect)| self.node.log_further(shard(home), effect))).await?;
+        try_join_all(effects.into_iter().map(|(home, effect)| self.node.log(shard(home), effect))).await?;
         let service = self.clone();
         self.read_aside(move || report.tickets().map(|ticket| service.fate(ticket)).collect()).await
     }
@@ -59,8 +59,9 @@ impl SyncService {
         report: &WorkReport,
         replica: &Origin,
         sender: &Principal,
-    ) -> Result<Vec<(ShardId, FurtherEffect)>, read::Error> {
-        let (writer, catalog) = (sender.signature().to_string(), self.newest_local_catalog());
+    ) -> Result<Vec<(ShardId, RepeatableEffect)>, read::Error> {
+        let writer = sender.signature().name().to_owned();
+        let catalog = self.newest_local_catalog();
         let (time_ms, mut effects) = (i64::try_from(self.node.clock().now_ms()).unwrap_or(i64::MAX), Vec::new());
         let may_list = |work: &RefusedWork| {
             let merges = |name| catalog.collection(name).is_some_and(|known| known.policy.merges());
@@ -96,7 +97,7 @@ impl SyncService {
                     }
                 });
                 let listed = Some(listed.collect::<Vec<_>>()).filter(|listed| !listed.is_empty());
-                effects.extend(listed.map(|listed| (shard.id, FurtherEffect::ListWork(listed))));
+                effects.extend(listed.map(|listed| (shard.id, RepeatableEffect::ListWork(listed))));
             }
             // A retry consumes the id only in the shards that it writes, which need not include the one with the entry.
             let tickets =
@@ -106,7 +107,7 @@ impl SyncService {
                     ended.push(ticket.id());
                 }
             }
-            effects.extend((!ended.is_empty()).then_some((shard.id, FurtherEffect::DiscardWork(ended))));
+            effects.extend((!ended.is_empty()).then_some((shard.id, RepeatableEffect::DiscardWork(ended))));
         }
         Ok(effects)
     }

@@ -31,7 +31,7 @@ use crate::evaluate::storage_problem;
 use crate::node::Shard;
 use crate::shard::DocumentId;
 use crate::shard::keys::{feed, horizon};
-use crate::shard::mistake::FurtherMistake;
+use crate::shard::mistake::SharedMistake;
 use crate::shard::read::{self, Error, StoredHead, VersionedView};
 
 /// What a batch says about a document.
@@ -85,7 +85,7 @@ impl Feed<'_> {
         let selects = |version| self.selects_at(entry.collection, &entry.key, version);
         Ok(match self.coverage(subscription, entry.collection, &entry.key) {
             Coverage::Outside => false,
-            Coverage::ByContent if FurtherMistake::GoneForAll.is_made() => true,
+            Coverage::ByContent if SharedMistake::GoneForAll.is_made() => true,
             Coverage::ByContent => selects(version)? || entry.previous.map_or(Ok(false), selects)?,
             Coverage::Inside => true,
         })
@@ -93,7 +93,7 @@ impl Feed<'_> {
 
     /// Whether the shard still has the versions that tell which documents have left the selection after a position.
     pub(super) fn knows_who_had(&self, after: VersionId) -> Result<bool, Error> {
-        let needs_versions = self.selection.is_some() && !FurtherMistake::IgnoresHorizon.is_made();
+        let needs_versions = self.selection.is_some() && !SharedMistake::IgnoresHorizon.is_made();
         Ok(!needs_versions || !self.has_more_between(after, horizon::read::<Error>(self.rows)?.deleted)?)
     }
 
@@ -109,18 +109,18 @@ impl Feed<'_> {
             return self.document(stored, seen, VersionId::ZERO, None).map(Update::Document);
         }
         let gone = |version: VersionId| Ok(Update::Gone((*collection, key.clone()), version.scn));
-        if !self.selects(*collection, key, seen.view.as_ref()) && !FurtherMistake::EntryDecides.is_made() {
+        if !self.selects(*collection, key, seen.view.as_ref()) && !SharedMistake::EntryDecides.is_made() {
             return gone(seen.id);
         }
         if seen.id != head.version
-            && !FurtherMistake::HeadUnchecked.is_made()
+            && !SharedMistake::HeadUnchecked.is_made()
             && !self.selects(*collection, key, stored.view(self.rows)?.as_ref())
         {
             return gone(head.version);
         }
         // An edge that takes no patches has found that it lacks a document, because it has heard of a later head.
         let is_held =
-            (self.takes_patches && self.selects_at(*collection, key, after)?) || FurtherMistake::NeverEnters.is_made();
+            (self.takes_patches && self.selects_at(*collection, key, after)?) || SharedMistake::NeverEnters.is_made();
         let (after, echoes_to) = if is_held { (after, self.echoes_to) } else { (VersionId::ZERO, None) };
         self.document(stored, seen, after, echoes_to).map(Update::Document)
     }

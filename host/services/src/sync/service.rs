@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use super::pull::CatalogDelivery;
 use bytes::Bytes;
 use skerry_api::access::{Principal, Proof};
 use skerry_api::memory::Reserved;
 use skerry_api::serve::Capacity;
+use skerry_channel::call::SyncCall;
 use skerry_channel::envelope::{
     self, AnswerAdditions, AnswerEnvelope, MOVE_WAITS, NAMED_NODES_MAX, RIGHTS_CHANGED, RequestAdditions,
     RequestEnvelope,
@@ -53,20 +55,14 @@ impl SyncService {
         Ok((answer.message, reserved))
     }
 
-    /// Like [`Self::sync`], with the additions of the messages. This future is the memory of a waiting edge, so all else is boxed.
+    /// Answers any call of an edge. This future is the memory of a waiting edge, so all else is boxed.
     #[doc(hidden)]
-    pub async fn reply(&self, mut request: Box<RequestEnvelope>, sender: &Principal) -> Result<Reply, Problem> {
-        let replica = match &request.message {
-            message::Request::Hello(Hello { replica, .. })
-            | message::Request::Push(Push { replica, .. })
-            | message::Request::Pull(Pull { replica, .. })
-            | message::Request::Lookup(Lookup { replica, .. }) => replica,
-            message::Request::JointPush(joint) => joint.check().map(|()| &joint.parts[0].replica)?,
-        };
+    pub async fn reply(&self, mut call: Box<SyncCall>, sender: &Principal) -> Result<Reply, Problem> {
+        let replica = caller(&call)?;
         self.prefetch(replica).await;
         self.check_name(replica, sender)?;
         if let Some(user) = sender.user() {
-            self.check_user(&request.message, replica, user)?;
+            self.check_user(&call, replica, user)?;
         }
         if *replica == Origin::core() {
             let detail = format!("the name {replica} is reserved for the core: give the edge another name");
@@ -74,10 +70,9 @@ impl SyncService {
         }
         // A token can be that of a whole fleet.
         let holder = matches!(sender.proof, Proof::User(_) | Proof::Edge(_)).then_some(&sender.name);
-        let seat = self.admission.seat(&request.message, holder, Capacity::of_process().edges)?;
-        let RequestEnvelope { message, with } = &mut *request;
-        match message {
-            message::Request::Hello(hello) => {
+        let seat = self.admission.seat(&call, holder, Capacity::of_process().edges)?;
+        match &mut *call {
+            SyncCall::Base(RequestEnvelope { message: message::Request::Hello(hello), .. }) => {
                 self.admission.enter().await?;
                 let mut welcome = Box::pin(self.welcome_edge(hello, sender)).await?.into();
                 if hello.protocol >= envelope::PROTOCOL {
@@ -85,14 +80,10 @@ impl SyncService {
                 }
                 Ok(welcome.into())
             }
-            message::Request::Pull(pull) if with.work.is_none() && with.inquiry.is_none() => {
+            SyncCall::Base(RequestEnvelope { message: message::Request::Pull(pull), with }) => {
                 self.answer_pull(pull, with, sender, &seat).await
             }
-            _ => self
-                .admission
-                .write(turns_for(message), || self.answer_in_turn(*request, sender))
-                .await?
-                .map(Reply::from),
+            _ => self.admission.write(turns_for(&call), || self.answer_in_turn(*call, sender)).await?.map(Reply::from),
         }
     }
 
@@ -105,32 +96,32 @@ impl SyncService {
         }
     }
 
-    async fn answer_in_turn(
-        &self,
-        RequestEnvelope { message, with }: RequestEnvelope,
-        sender: &Principal,
-    ) -> Result<AnswerEnvelope, Problem> {
-        let only = |with| AnswerEnvelope { message: Answer::Pulled(Pulled::nothing(self.node.timeline())), with };
-        Ok(match (message, with.work, with.inquiry) {
-            (message::Request::Lookup(lookup), ..) => {
-                Answer::Contained(self.look_up(lookup, &sender.rights).await?).into()
+    async fn answer_in_turn(&self, call: SyncCall, sender: &Principal) -> Result<AnswerEnvelope, Problem> {
+        let additions = match call {
+            SyncCall::Base(envelope) => return self.answer_base(envelope.message, sender).await.map(Into::into),
+            SyncCall::Offer { replica, report } => {
+                let fates = Box::pin(self.take_report(report, replica, sender)).await?;
+                AnswerAdditions { fates, ..AnswerAdditions::default() }
             }
-            (message::Request::Push(push), ..) => self.push(push, sender).await?.into(),
-            (message::Request::JointPush(joint), ..) => {
+            SyncCall::Inquire { replica, inquiry } => {
+                Box::pin(self.answer_inquiry(inquiry, &replica, Arc::clone(&sender.rights))).await?
+            }
+        };
+        Ok(AnswerEnvelope::of_additions(self.node.timeline(), additions))
+    }
+
+    async fn answer_base(&self, request: message::Request, sender: &Principal) -> Result<Answer, Problem> {
+        match request {
+            message::Request::Lookup(lookup) => self.look_up(lookup, &sender.rights).await.map(Answer::Contained),
+            message::Request::Push(push) => self.push(push, sender).await,
+            message::Request::JointPush(joint) => {
                 joint.parts.iter().try_for_each(|part| self.check_push(part, sender).map(drop))?;
-                Answer::JointPushed(self.push_jointly(joint, sender.clone()).await?).into()
+                self.push_jointly(joint, sender.clone()).await.map(Answer::JointPushed)
             }
-            (message::Request::Pull(pull), Some(report), _) => {
-                let fates = Box::pin(self.take_report(report, pull.replica, sender)).await?;
-                only(AnswerAdditions { fates, ..AnswerAdditions::default() })
-            }
-            (message::Request::Pull(pull), None, Some(inquiry)) => {
-                only(Box::pin(self.answer_inquiry(inquiry, &pull.replica, Arc::clone(&sender.rights))).await?)
-            }
-            (message::Request::Hello(_) | message::Request::Pull(_), ..) => {
+            message::Request::Hello(_) | message::Request::Pull(_) => {
                 unreachable!("hellos and pulls have turns of their own")
             }
-        })
+        }
     }
 
     async fn answer_pull(
@@ -156,12 +147,9 @@ impl SyncService {
         if let Some(missing) = missing {
             return Err(sender.lacks(&missing));
         }
-        if !sender.rights.concern(None) {
-            // Then no catalog is newer.
-            pull.catalog = CatalogVersion::new(u64::MAX);
-        }
+        let catalog = if sender.rights.concern(None) { CatalogDelivery::IfNewer } else { CatalogDelivery::Withheld };
         self.note_contact(pull, with);
-        let mut reply = self.pull(pull, with, seat).await?;
+        let mut reply = self.pull(pull, with, catalog, seat).await?;
         if with.shows.is_some() {
             self.add_to_catalog(&mut reply.outline, &pull.replica, sender);
         }
@@ -289,10 +277,12 @@ impl SyncService {
     }
 
     async fn push(&self, push: Push, sender: &Principal) -> Result<Answer, Problem> {
-        let (shard, rights) = (self.check_push(&push, sender)?, &*sender.rights);
-        let writer = self.documents.signed(Some(sender.signature()));
-        let here = || self.push_here(shard, &push, rights, writer.as_ref());
-        let asked = || match &writer {
+        let shard = self.check_push(&push, sender)?;
+        let rights = &*sender.rights;
+        let authority = self.documents.forwarded(sender.authority());
+        let writer = authority.encoded_writer();
+        let here = || self.push_here(shard, &push, rights, writer);
+        let asked = || match writer {
             Some(user) => Request::PushAs(user.clone(), push.clone(), rights.clone()),
             None => Request::Push(push.clone(), rights.clone()),
         };
@@ -353,4 +343,19 @@ pub(super) fn may_leave_rows(sender: &Principal) -> bool {
 
 fn is_probe(push: &Push) -> bool {
     *push == Push { secret: push.secret, ..Push::probe(push.replica.clone(), push.timeline, push.shard) }
+}
+
+/// The edge that sends a call.
+fn caller(call: &SyncCall) -> Result<&Origin, Problem> {
+    let request = match call {
+        SyncCall::Base(envelope) => &envelope.message,
+        SyncCall::Offer { replica, .. } | SyncCall::Inquire { replica, .. } => return Ok(replica),
+    };
+    match request {
+        message::Request::Hello(Hello { replica, .. })
+        | message::Request::Push(Push { replica, .. })
+        | message::Request::Pull(Pull { replica, .. })
+        | message::Request::Lookup(Lookup { replica, .. }) => Ok(replica),
+        message::Request::JointPush(joint) => joint.check().map(|()| &joint.parts[0].replica),
+    }
 }

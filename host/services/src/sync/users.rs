@@ -2,6 +2,7 @@
 
 use parking_lot::Mutex;
 use quick_cache::unsync::Cache;
+use skerry_channel::call::SyncCall;
 use skerry_channel::message::Request;
 use skerry_channel::push::receiver::Watermark;
 use skerry_channel::user::User;
@@ -15,12 +16,12 @@ use crate::shard::read;
 
 impl SyncService {
     /// Checks that a user may send a request under this name.
-    pub(super) fn check_user(&self, request: &Request, replica: &Origin, user: &User) -> Result<(), Problem> {
-        match request {
+    pub(super) fn check_user(&self, call: &SyncCall, replica: &Origin, user: &User) -> Result<(), Problem> {
+        match call.base() {
             // Two users may choose the same name by chance. The answer to the hello makes the edge take another.
-            Request::Hello(hello) if self.belongs_to_another(replica, hello.secret.as_ref())?.is_some() => Ok(()),
+            Some(Request::Hello(hello)) if self.belongs_to_another(replica, hello.secret.as_ref())?.is_some() => Ok(()),
             // An edge that moves here asks before it leaves a taken name.
-            Request::Lookup(_) => Ok(()),
+            Some(Request::Lookup(_)) => Ok(()),
             _ => self.node.shards().iter().try_for_each(|shard| {
                 let known = read::watermark(&shard.state.store(), replica).map_err(|error| storage_problem(&error))?;
                 check_owner(known.as_ref(), replica, user)

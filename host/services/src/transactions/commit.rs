@@ -108,11 +108,12 @@ impl TransactionService {
             if let Role::Coordinator { key: stored_under, .. } = &mut role {
                 *stored_under = key;
             }
-            let (service, PartPlan { shard, documents, with }) = (service.clone(), parts.parts()[part].clone());
+            let service = service.clone();
+            let PartPlan { shard, documents, sender } = parts.parts()[part].clone();
             let read_bytes_left = TRANSACTION_BYTES_MAX.saturating_sub(read_bytes);
             let visit = Arc::new(Visit { documents, role, after: window.after, locks, read_bytes_left });
             async move {
-                match service.ask_within(&shard, with, TransactionRequest::Visit(visit)).await? {
+                match service.ask_within(&shard, sender, TransactionRequest::Visit(visit)).await? {
                     TransactionReply::Visited(visited) => Ok(visited),
                     _ => Err(unexpected_reply()),
                 }

@@ -45,6 +45,7 @@
 
 pub(crate) mod attempts;
 mod commit;
+mod compat;
 pub mod deadlocks;
 pub mod keys;
 pub mod limits;
@@ -64,6 +65,7 @@ use std::sync::atomic::AtomicU64;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
+use skerry_channel::authority::Scope;
 use skerry_model::env::Random;
 use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::memory::Share;
@@ -73,7 +75,8 @@ use tokio::sync::Semaphore;
 
 use self::deadlocks::Detector;
 use self::open::OpenTransactions;
-use crate::consensus::network::message::{Request, RequestAdditions, RequestEnvelope, Response};
+use crate::consensus::network::call::{PeerCall, TransactionSender};
+use crate::consensus::network::message::Response;
 use crate::documents::DocumentService;
 use crate::messages::transaction::{TransactionReply, TransactionRequest};
 use crate::node::limits::PROPOSAL_TIMEOUT;
@@ -166,36 +169,29 @@ impl TransactionService {
     }
 
     /// Answers a request as the leader of a shard.
-    pub fn answer_here<'a>(
-        &'a self,
-        shard: &'a Shard,
-        request: TransactionRequest,
-    ) -> BoxFuture<'a, Result<TransactionReply, Refused>> {
-        self.answer_here_within(shard, RequestAdditions::default(), request)
-    }
-
-    /// The same, with the additions of the request.
     #[doc(hidden)]
     pub fn answer_here_within<'a>(
         &'a self,
         shard: &'a Shard,
-        with: RequestAdditions,
+        sender: TransactionSender,
         request: TransactionRequest,
     ) -> BoxFuture<'a, Result<TransactionReply, Refused>> {
         // Boxed, because the future is large and deeply nested.
-        Box::pin(self.answer(shard, with, request))
+        Box::pin(self.answer(shard, sender, request))
     }
 
     async fn answer(
         &self,
         shard: &Shard,
-        with: RequestAdditions,
+        sender: TransactionSender,
         request: TransactionRequest,
     ) -> Result<TransactionReply, Refused> {
         let Inner { node, documents, .. } = &*self.0;
         node.ensure_leads(shard).await?;
         Ok(match request {
-            TransactionRequest::Visit(visit) => TransactionReply::Visited(self.visit_here(shard, &visit, &with).await?),
+            TransactionRequest::Visit(visit) => {
+                TransactionReply::Visited(self.visit_here(shard, &visit, &sender).await?)
+            }
             TransactionRequest::Refuse(key, problem) => {
                 TransactionReply::Stored(self.refuse_here(shard, key, problem).await?)
             }
@@ -219,24 +215,24 @@ impl TransactionService {
         })
     }
 
-    /// Has the leader of a shard answer a request.
+    /// Has the leader of a shard answer a request that reads and writes no document.
     async fn ask(&self, shard: &Shard, request: TransactionRequest) -> Result<TransactionReply, Problem> {
-        self.ask_within(shard, RequestAdditions::default(), request).await
+        self.ask_within(shard, TransactionSender { scope: Scope::Core, consumes: None }, request).await
     }
 
     async fn ask_within(
         &self,
         shard: &Shard,
-        with: RequestAdditions,
+        sender: TransactionSender,
         request: TransactionRequest,
     ) -> Result<TransactionReply, Problem> {
-        let here = || self.answer_here_within(shard, with.clone(), request.clone());
+        let here = || self.answer_here_within(shard, sender.clone(), request.clone());
         let answer = |response| match response {
             Response::Transaction(reply) => Some(*reply),
             _ => None,
         };
-        let asked = || RequestEnvelope { request: Request::Transaction(request.clone()), with: with.clone() };
-        self.0.node.envelope_at_leader(shard, (request.lane(), PROPOSAL_TIMEOUT), here, asked, answer).await
+        let asked = || PeerCall::Transaction { sender: sender.clone(), request: request.clone() };
+        self.0.node.call_at_leader(shard, (request.lane(), PROPOSAL_TIMEOUT), here, asked, answer).await
     }
 
     /// Waits until the cluster writes a format that has transactions. A new cluster does so once all its nodes have met.

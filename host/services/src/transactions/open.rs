@@ -10,7 +10,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use skerry_api::extract::{memory_of, memory_of_fields};
 use skerry_api::transactions::Locking;
-use skerry_channel::rights::{Right, Rights};
+use skerry_channel::authority::{Authority, Scope};
+use skerry_channel::rights::Right;
 use skerry_channel::user::User;
 use skerry_model::engine::Write;
 use skerry_model::limits::{TRANSACTION_BYTES_MAX, TRANSACTION_DOCUMENTS_MAX};
@@ -30,7 +31,6 @@ use super::keys::Repeatable;
 use super::locks::HeldLocks;
 use super::plan::{Plan, written_bytes};
 use super::snapshot::scn_of;
-use crate::consensus::network::message::RequestAdditions;
 use crate::documents::limits::{EVALUATED_INLINE_BYTES_MAX, TRANSACTION_PATIENCE};
 use crate::documents::requests::{not_found as no_document, size_of};
 use crate::documents::write_path::panicked;
@@ -44,7 +44,7 @@ use crate::transactions::limits::{
     DOCUMENT_WEIGHT_MIN, LOCK_IDLE_MAX, OPEN_BYTES_MAX, OPEN_IDLE_MAX, OPEN_LIFETIME, OPEN_REQUESTS_MAX,
 };
 
-type Call = (OpenRequest, RequestAdditions, oneshot::Sender<Result<OpenReply, Problem>>);
+type Call = (OpenRequest, Authority, oneshot::Sender<Result<OpenReply, Problem>>);
 
 /// The open transactions of this node.
 pub(super) struct OpenTransactions {
@@ -72,8 +72,8 @@ struct OpenTransaction {
     service: TransactionService,
     id: TransactionId,
     sender: Arc<str>,
-    /// The last rights with selectors that a request has come with.
-    rights: Option<Arc<Rights>>,
+    /// The last scope with selectors that a request has come with.
+    scope: Scope,
     /// The signature in the last request.
     writer: Option<User>,
     /// `None` if the client wants no locks.
@@ -120,7 +120,7 @@ impl TransactionService {
             service,
             id,
             sender,
-            rights: None,
+            scope: Scope::KeyChecked,
             writer: None,
             locking,
             locks: None,
@@ -134,21 +134,11 @@ impl TransactionService {
     }
 
     /// Answers a request in a transaction that this node has begun.
-    pub async fn answer_open(
-        &self,
-        sender: &str,
-        id: TransactionId,
-        request: OpenRequest,
-    ) -> Result<OpenReply, Problem> {
-        self.answer_open_within(sender, RequestAdditions::default(), id, request).await
-    }
-
-    /// The same, with the additions of the request.
     #[doc(hidden)]
     pub async fn answer_open_within(
         &self,
         sender: &str,
-        with: RequestAdditions,
+        authority: Authority,
         id: TransactionId,
         request: OpenRequest,
     ) -> Result<OpenReply, Problem> {
@@ -158,7 +148,7 @@ impl TransactionService {
             handle.aborted.cancel();
         }
         let (answer, answered) = oneshot::channel();
-        if handle.calls.send((request, with, answer)).await.is_err() {
+        if handle.calls.send((request, authority, answer)).await.is_err() {
             return Ok(OpenReply::NotOpen);
         }
         answered.await.unwrap_or(Ok(OpenReply::NotOpen))
@@ -177,7 +167,7 @@ impl OpenTransaction {
         let (ends, ending) = (Instant::now() + OPEN_LIFETIME, self.service.0.node.ending().clone());
         let mut idle_ends = Instant::now() + OPEN_IDLE_MAX;
         let outcome = loop {
-            let (request, with, mut answer) = tokio::select! {
+            let (request, authority, mut answer) = tokio::select! {
                 biased;
                 () = sleep_until(ends.min(idle_ends)) => break "expired",
                 Some(call) = calls.recv() => call,
@@ -187,8 +177,10 @@ impl OpenTransaction {
                     continue;
                 }
             };
-            self.rights = with.rights.or(self.rights.take());
-            self.writer = with.writer.or_else(|| User::of_owner(&self.sender));
+            if authority.scope().is_by_content() {
+                self.scope = authority.scope().clone();
+            }
+            self.writer = authority.encoded_writer().cloned();
             let stops = [&aborted, &ending];
             let reply = match request {
                 OpenRequest::Abort => Ok(OpenReply::Aborted),
@@ -236,7 +228,7 @@ impl OpenTransaction {
             return Err(Problem::new(ProblemKind::TooLarge, detail));
         }
         let needed = || Right::to_write(at.collection.clone(), &at.key);
-        let may_lock = self.rights.as_ref().is_none_or(|rights| rights.include(&needed()));
+        let may_lock = self.scope.check_content(true, |rights| rights.include(&needed()));
         self.admit(&at, may_lock).await?;
         let memory = self.reserve(DOCUMENT_WEIGHT_MIN + memory_of_write(&request.write))?;
         // The commit checks that the document is still at the version that met the conditions.
@@ -275,7 +267,7 @@ impl OpenTransaction {
         }
         let is_used = |plan: &DocumentPlan| plan.seen.is_some() || !plan.writes.is_empty();
         let documents = std::mem::take(&mut self.documents).into_values().filter(is_used);
-        let plan = Plan::new(&service.0.node, documents, self.rights.as_ref());
+        let plan = Plan::new(&service.0.node, documents, &self.scope);
         let answer =
             service.commit_plan(&plan, Some(Repeatable::of_commit(&self.sender, self.id)), self.locks.take()).await;
         // `locked` would ask the client to commit again, but the transaction ends here.
@@ -316,7 +308,7 @@ impl OpenTransaction {
         let Some(Locking { documents: named, age }) = &mut self.locking else { return Ok(()) };
         let (service, mut wanted) = (&self.service, std::mem::take(named));
         wanted.insert(at.clone());
-        let plan = Plan::new(&service.0.node, wanted.into_iter().map(DocumentPlan::new), None);
+        let plan = Plan::new(&service.0.node, wanted.into_iter().map(DocumentPlan::new), &self.scope);
         let owner = || service.0.documents.lock_owner(true).older_by(OPEN_LIFETIME.min(*age));
         let locks = self.locks.get_or_insert_with(|| HeldLocks::new(owner()));
         match service.lock_more(locks, &plan, |_| true, Instant::now() + TRANSACTION_PATIENCE).await {
@@ -375,8 +367,8 @@ impl OpenTransaction {
         if plan.writes.is_empty() {
             let seen = newest.as_ref().map(|(head, _)| head.version).into();
             let read = newest.and_then(|(_, newest)| documents.read_of(&context.catalog, &collection, &at.key, newest));
-            let (rights, id) = (self.rights.as_deref(), (collection.id, &at.key));
-            let read = read.filter(|read| may_read(rights, &context.catalog, id, Some(&read.view)));
+            let id = (collection.id, &at.key);
+            let read = read.filter(|read| may_read(&self.scope, &context.catalog, id, Some(&read.view)));
             return Ok((seen, Ok((read, DocumentChange::Unchanged))));
         }
         let stored = newest.map_or(0, |(head, _)| head.stored.bytes as usize);
@@ -390,9 +382,10 @@ impl OpenTransaction {
             state: VersionState::Provisional,
             automerge: None,
         };
-        let (plan, rights) = (plan.clone(), self.rights.clone());
+        let plan = plan.clone();
+        let scope = self.scope.clone();
         let job = move || {
-            let Trial { seen, result } = try_writes_within(&rows, &context, rights.as_deref(), &collection, &plan)?;
+            let Trial { seen, result } = try_writes_within(&rows, &context, &scope, &collection, &plan)?;
             Ok((seen, result.map(|(working, change)| (working.into_read(stamp), change))))
         };
         if is_inline { job() } else { documents.evaluator().run(plugins, weight, job).await.ok_or_else(panicked)? }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use skerry_api::access::Principal;
-use skerry_channel::rights::Rights;
+use skerry_channel::authority::Scope;
 use skerry_model::Nonce;
 use skerry_model::request::Address;
 use skerry_model::transaction::{Action, Transaction};
 
-use crate::consensus::network::message::RequestAdditions;
+use crate::consensus::network::call::TransactionSender;
 use crate::documents::DocumentService;
 use crate::documents::requests::size_of;
 use crate::messages::transaction::DocumentPlan;
@@ -21,7 +21,7 @@ use crate::shard::mistake::Mistake;
 pub(super) struct PartPlan {
     pub(super) shard: Arc<Shard>,
     pub(super) documents: Arc<[DocumentPlan]>,
-    pub(super) with: RequestAdditions,
+    pub(super) sender: TransactionSender,
 }
 
 impl PartPlan {
@@ -35,11 +35,7 @@ impl PartPlan {
 pub(super) struct Plan(Arc<[PartPlan]>);
 
 impl Plan {
-    pub(super) fn new(
-        node: &Node,
-        documents: impl IntoIterator<Item = DocumentPlan>,
-        rights: Option<&Arc<Rights>>,
-    ) -> Self {
+    pub(super) fn new(node: &Node, documents: impl IntoIterator<Item = DocumentPlan>, scope: &Scope) -> Self {
         let mut by_shard: BTreeMap<_, (&Arc<Shard>, Vec<_>)> = BTreeMap::new();
         for document in documents {
             let shard = node.shard_of(&document.at.collection, &document.at.key);
@@ -48,7 +44,7 @@ impl Plan {
         let part = |(shard, documents): (_, Vec<_>)| PartPlan {
             shard: Arc::clone(shard),
             documents: documents.into(),
-            with: RequestAdditions::within(rights.cloned()),
+            sender: TransactionSender { scope: scope.clone(), consumes: None },
         };
         let mut parts: Vec<_> = by_shard.into_values().map(part).collect();
         if Mistake::Unordered.is_made() && node.id().get().is_multiple_of(2) {
@@ -58,20 +54,22 @@ impl Plan {
     }
 
     pub(super) fn of_request(documents: &DocumentService, transaction: Transaction, sender: &Principal) -> Self {
-        let (node, writer) = (documents.node(), documents.signed(Some(sender.signature())));
+        let authority = documents.forwarded(sender.authority());
         let document = |(at, action)| match action {
             Action::Read => DocumentPlan { is_asked: true, ..DocumentPlan::new(at) },
             Action::Check(conditions) => DocumentPlan { conditions, ..DocumentPlan::new(at) },
-            Action::Write(request) => {
-                DocumentPlan { writes: vec![request], user: writer.clone(), ..DocumentPlan::new(at) }
-            }
+            Action::Write(request) => DocumentPlan {
+                writes: vec![request],
+                user: authority.encoded_writer().cloned(),
+                ..DocumentPlan::new(at)
+            },
         };
-        Self::new(node, transaction.into_actions().into_iter().map(document), sender.selectors().as_ref())
+        Self::new(documents.node(), transaction.into_actions().into_iter().map(document), authority.scope())
     }
 
     pub(super) fn consuming(self, id: Nonce) -> Self {
         let consuming = |part: &PartPlan| PartPlan {
-            with: RequestAdditions { consumes: Some(id), ..part.with.clone() },
+            sender: TransactionSender { consumes: Some(id), ..part.sender.clone() },
             ..part.clone()
         };
         Self(self.0.iter().map(consuming).collect())

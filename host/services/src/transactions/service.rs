@@ -15,7 +15,8 @@ use super::keys::{MarkedAnswer, Repeatable, repeat};
 use super::open::not_found;
 use super::plan::Plan;
 use super::{TransactionService, unexpected_reply};
-use crate::consensus::network::message::{Lane, Request, RequestAdditions, RequestEnvelope, Response};
+use crate::consensus::network::call::PeerCall;
+use crate::consensus::network::message::{Lane, Response};
 use crate::consensus::network::peers;
 use crate::evaluate::etag;
 use crate::messages::transaction::{OpenReply, OpenRequest};
@@ -175,22 +176,21 @@ impl TransactionService {
         request: OpenRequest,
     ) -> Result<OpenReply, Problem> {
         self.await_format().await?;
-        // An older node knows no additions. It finds a user in the name of the sender.
-        let writer = self.0.documents.signed(Some(sender.signature())).filter(|writer| writer.roles().is_some());
-        let with = RequestAdditions { writer, ..RequestAdditions::within(sender.selectors()) };
-        let (node, sender) = (&self.0.node, sender.owner_name());
+        let node = &self.0.node;
+        let owner = sender.owner_name();
+        let authority = self.0.documents.forwarded(sender.authority());
         if id.node == node.id() {
-            return self.answer_open_within(&sender, with, id, request).await;
+            return self.answer_open_within(&owner, authority, id, request).await;
         }
         if node.peers().address(id.node).is_none() || node.has_left(id.node) {
             return Ok(OpenReply::NotOpen);
         }
-        let request = RequestEnvelope { request: Request::Open(sender, id, request), with };
+        let request = PeerCall::Open { owner, authority, id, request };
         let silent = |outcome| {
             let detail = format!("node {} keeps this transaction, but does not answer: begin a new one", id.node);
             Problem::unavailable(outcome, detail)
         };
-        match node.peers().call_envelope(id.node, Lane::Bulk, ShardId::new(0), request, OPEN_FORWARD_TIMEOUT).await {
+        match node.peers().ask(id.node, Lane::Bulk, ShardId::new(0), request, OPEN_FORWARD_TIMEOUT).await {
             Ok(Response::Open(reply)) => *reply,
             Ok(_) => Err(unexpected_reply()),
             Err(peers::Error::Unreachable { .. }) => Err(silent(Outcome::NotProposed)),

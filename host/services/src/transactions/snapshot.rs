@@ -14,7 +14,6 @@ use tokio::time::{Instant, timeout};
 
 use super::TransactionService;
 use super::plan::{PartPlan, Plan};
-use crate::consensus::network::message::RequestAdditions;
 use crate::documents::limits::TRANSACTION_PATIENCE;
 use crate::documents::write_path::panicked;
 use crate::env::executor::compute;
@@ -150,7 +149,7 @@ impl TransactionService {
 fn snapshot(
     rows: &dyn OrderedStore,
     context: &Context,
-    PartPlan { documents: plans, with: RequestAdditions { rights, .. }, .. }: &PartPlan,
+    PartPlan { documents: plans, sender, .. }: &PartPlan,
     newest: VersionId,
     mut bytes_left: usize,
 ) -> Result<PartSnapshot, Problem> {
@@ -159,7 +158,7 @@ fn snapshot(
         let collection = known(&context.catalog, &plan.at.collection)?;
         let version = read::newest_up_to(rows, collection.id, &plan.at.key, newest);
         let version = version.map_err(|error| storage_problem(&error))?;
-        let outcome = read_outcome_within(rows, context, rights.as_deref(), collection, plan, version)?;
+        let outcome = read_outcome_within(rows, context, &sender.scope, collection, plan, version)?;
         bytes_left = bytes_left.checked_sub(outcome.read_bytes()).ok_or_else(too_much_read)?;
         let unmet = || check_conditions(context, plan, &outcome).err().map(|problem| problem.about(&plan.at));
         snapshot.unmet = snapshot.unmet.or_else(unmet);

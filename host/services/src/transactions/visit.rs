@@ -4,7 +4,7 @@
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
-use skerry_channel::rights::Rights;
+use skerry_channel::authority::Scope;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_store::ShardStore;
 use tokio::time::{Instant, timeout_at};
@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use super::TransactionService;
 use super::attempts::{PartLog, is_late};
 use super::plan::written_bytes;
-use crate::consensus::network::message::RequestAdditions;
+use crate::consensus::network::call::TransactionSender;
 use crate::documents::latches::Latching;
 use crate::documents::limits::EVALUATED_INLINE_BYTES_MAX;
 use crate::documents::refused::not_listed;
@@ -24,7 +24,7 @@ use crate::node::Shard;
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::shard::keys::refused;
-use crate::shard::mistake::FurtherMistake;
+use crate::shard::mistake::SharedMistake;
 use crate::shard::record::LinkNote;
 use crate::shard::transaction::Answer;
 use crate::shard::{DocumentId, read};
@@ -35,7 +35,7 @@ impl TransactionService {
         &self,
         shard: &Shard,
         visit: &Visit,
-        with: &RequestAdditions,
+        sender: &TransactionSender,
     ) -> Result<Visited, Refused> {
         let node = &self.0.node;
         let give_up = Instant::now() + VISIT_PATIENCE;
@@ -70,18 +70,18 @@ impl TransactionService {
                 continue;
             }
             attempt.context.catalog.restores.admit(visit.documents.iter().map(|plan| &plan.at.collection))?;
-            if let Some(id) = with.consumes.filter(|_| !FurtherMistake::WorkCountsTwice.is_made())
+            if let Some(id) = sender.consumes.filter(|_| !SharedMistake::WorkCountsTwice.is_made())
                 && refused::consumed(&shard.state.store(), id).map_err(|error| storage_problem(&error))?.is_some()
             {
                 return Err(not_listed(id).into());
             }
-            let evaluated = evaluate(&attempt, (visit, with.rights.clone()), &footprint, ids).await?;
+            let evaluated = evaluate(&attempt, (visit, sender.scope.clone()), &footprint, ids).await?;
             if attempt.is_outdated().await {
                 continue;
             }
             match evaluated {
                 Ok(mut evaluation) => {
-                    evaluation.part.writes.notes.extend(with.consumes.map(LinkNote::consuming));
+                    evaluation.part.writes.notes.extend(sender.consumes.map(LinkNote::consuming));
                     if let Some(visited) = self.log(shard, &visit.role, evaluation).await? {
                         return Ok(visited);
                     }
@@ -143,7 +143,7 @@ fn footprint(plans: &[DocumentPlan], ids: &[DocumentId]) -> Footprint {
 /// Evaluates the part. A small one with strict documents needs no permit, and stays on the reader thread.
 async fn evaluate(
     attempt: &WriteAttempt<'_>,
-    (visit, rights): (&Visit, Option<Arc<Rights>>),
+    (visit, scope): (&Visit, Scope),
     footprint: &Footprint,
     ids: Vec<DocumentId>,
 ) -> Result<Result<PartEvaluation, Box<PartRefusal>>, Problem> {
@@ -158,7 +158,7 @@ async fn evaluate(
             PlannedDocument { plan, collection, live }
         });
         let mut evaluation =
-            evaluate_part_within(&loader.rows, &loader.context, rights.as_deref(), planned.collect(), read_bytes_left)?;
+            evaluate_part_within(&loader.rows, &loader.context, &scope, planned.collect(), read_bytes_left)?;
         loader.folds.append(&mut evaluation.folds);
         Ok(evaluation)
     };

@@ -44,7 +44,7 @@ pub(super) struct Based<'a> {
 /// not merge.
 pub(super) fn find<'a>(
     rows: &dyn OrderedStore,
-    checks @ WriteRights { rights, context, collection, .. }: WriteRights<'_>,
+    rights @ WriteRights { context, collection, .. }: WriteRights<'_>,
     working: &WorkingDocument,
     (write, named): (&'a Write, &ETag),
 ) -> Result<Based<'a>, Problem> {
@@ -63,7 +63,9 @@ pub(super) fn find<'a>(
         error => storage_problem(&error),
     })?;
     let floor = erasure::floor(rows, collection.id, working.key()).map_err(|error| storage_problem(&error))?;
-    if id < floor || !may_read(rights, &context.catalog, (collection.id, working.key()), found.view.as_ref()) {
+    if id < floor
+        || !may_read(rights.checks.scope, &context.catalog, (collection.id, working.key()), found.view.as_ref())
+    {
         return Err(unknown());
     }
     let past = PastVersion {
@@ -87,10 +89,10 @@ pub(super) fn find<'a>(
     let object = |view: &Option<View>| view.as_ref().map(View::object).transpose().map(Option::unwrap_or_default);
     let late =
         LateWrite { write, seen: &object(&past.view)?, writer: &context.core.origin, time_ms: context.time_ms() };
-    if collection.schema.text.is_some() || checks.has_rule() {
+    if collection.schema.text.is_some() || rights.has_rule() {
         let alone = late.forced_on(late.seen, &*engine)?.view;
         schema::check(collection, past.view.as_ref(), alone.as_ref())?;
-        checks.judge(working.key(), past.view.as_ref(), alone.as_ref())?;
+        rights.judge(working.key(), past.view.as_ref(), alone.as_ref())?;
     }
     let resolver = context.resolver(&collection.policy)?;
     let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(working.key().as_str());

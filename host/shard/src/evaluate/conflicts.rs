@@ -1,6 +1,6 @@
 //! What a stored version says about its conflicts: who wrote the candidates, and which decisions it builds on.
 
-use skerry_channel::rights::Rights;
+use skerry_channel::authority::Scope;
 use skerry_model::engine::json::Reliance;
 use skerry_model::engine::{AssessedConflicts, MergeDocument};
 use skerry_model::policy::Candidate;
@@ -17,22 +17,22 @@ use crate::shard::keys::head::Head;
 use crate::shard::keys::version;
 use crate::shard::read::{self, VersionedView};
 
-/// Whether rights cover the conflicts of a document. A deleted one counts with its last content.
+/// Whether a scope covers the conflicts of a document. A deleted one counts with its last content.
 ///
 /// # Errors
 /// If rows cannot be read.
 pub fn may_read_conflicts(
-    rights: Option<&Rights>,
+    scope: &Scope,
     catalog: &Catalog,
     (id, key): (CollectionId, &DocumentKey),
     rows: &dyn OrderedStore,
 ) -> Result<bool, read::Error> {
-    if may_read(rights, catalog, (id, key), None) {
+    if may_read(scope, catalog, (id, key), None) {
         return Ok(true);
     }
     let view =
         read::newest(rows, id, key)?.and_then(|(_, it)| it.view.clone().or_else(|| last_content(rows, id, key, &it)));
-    Ok(may_read(rights, catalog, (id, key), view.as_ref()))
+    Ok(may_read(scope, catalog, (id, key), view.as_ref()))
 }
 
 /// The open conflicts of the version `seen`, as the collection's policy decides them now.

@@ -3,8 +3,8 @@
 
 mod authors;
 mod base;
+mod compat;
 mod conflicts;
-mod deprecated;
 mod health;
 pub mod limits;
 mod link;
@@ -40,23 +40,24 @@ use skerry_model::{ClusterId, DocumentKey, Epoch, PluginDigest, Timeline, Versio
 use crate::shard::catalog::{Catalog, Collection};
 use crate::shard::read;
 
+#[expect(deprecated, reason = "it keeps its released path")]
+pub use compat::evaluate_linked;
+pub use compat::{evaluate_writes, judge_documents};
 #[doc(hidden)]
 pub use conflicts::{SuspectVersion, may_read_conflicts, report_conflicts};
-#[expect(deprecated, reason = "it keeps its released path")]
-pub use deprecated::evaluate_linked;
 pub use health::Health;
 pub use link::{LinkEvaluation, evaluate_linked_with_rows};
 #[doc(hidden)]
 pub use push::judge_documents_within;
-pub use push::{ByDocument, Judged, PushEvaluation, by_document, check_changes, evaluate_push, judge_documents};
+pub use push::{ByDocument, Judged, PushEvaluation, by_document, check_changes, evaluate_push};
 pub use renew::{RenewalRule, purge_shared, renew_shared};
 pub use review::{diverges, review};
 #[doc(hidden)]
-pub use rights::{Sender, may_read, may_read_newest};
+pub use rights::{may_read, may_read_newest};
 pub use working_document::{WorkingDocument, load_merge};
 #[doc(hidden)]
 pub use write::evaluate_writes_within;
-pub use write::{EvaluatedWrite, WriteEvaluation, evaluate_writes};
+pub use write::{EvaluatedWrite, WriteEvaluation};
 
 /// Provides compiled plugins, and the facts that they need.
 pub trait Resolvers: Send + Sync {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use skerry_channel::authority::Authority;
 use skerry_channel::change::{ChainMark, Change, Original};
 use skerry_channel::limits::REFUSAL_CHARS_MAX;
 use skerry_channel::message::{Push, Refusal, Verdict};
@@ -22,7 +23,7 @@ use super::authors::PushAuthors;
 use super::refused::consumptions;
 use super::reissue::Deduplication;
 use super::renew::renew_if_overgrown;
-use super::rights::{Sender, WriteRights};
+use super::rights::WriteRights;
 use super::schema::NextVersion;
 use super::write::{repair, settled_view};
 use super::{Context, WorkingDocument, not_now};
@@ -114,22 +115,10 @@ pub fn by_document(changes: Vec<Result<Change, Refusal>>) -> (ByDocument, Judged
 ///
 /// # Errors
 /// A problem of kind `unavailable` if a plugin cannot run here now. Then no change is judged.
-pub fn judge_documents(
-    context: &Context,
-    push: &Push,
-    documents: Vec<(WorkingDocument, Vec<(usize, Change)>)>,
-) -> Result<Judged, Problem> {
-    judge_documents_within(context, push, &Sender::default(), documents)
-}
-
-/// Like [`judge_documents`], with the sender of the push.
-///
-/// # Errors
-/// The same.
 pub fn judge_documents_within(
     context: &Context,
     push: &Push,
-    sender: &Sender,
+    authority: &Authority,
     documents: Vec<(WorkingDocument, Vec<(usize, Change)>)>,
 ) -> Result<Judged, Problem> {
     let authors = PushAuthors::new(context, push);
@@ -139,7 +128,7 @@ pub fn judge_documents_within(
     for (mut working, changes) in documents {
         let (id, _) = working.place();
         let (_, collection) = context.catalog.collection_by_id(id).expect("check has found the collection");
-        let rights = sender.to(context, collection);
+        let rights = WriteRights::new(authority, context, collection);
         let refused = match working.epoch() {
             Epoch::ERASED => Some(Refusal::erased()),
             _ => rights.check_present(&working).err().map(|problem| refusal(problem.kind, problem.detail)),

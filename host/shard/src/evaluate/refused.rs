@@ -21,7 +21,7 @@ use super::{ByDocument, Context, Judged, chooser};
 use crate::shard::catalog::{Catalog, Collection};
 use crate::shard::format::Format;
 use crate::shard::keys::refused::{self, ListedWork};
-use crate::shard::mistake::FurtherMistake;
+use crate::shard::mistake::SharedMistake;
 use crate::shard::read;
 use crate::shard::record::LinkNote;
 
@@ -214,7 +214,7 @@ pub fn refuse_retries(
     let refusal = |kind: &str, detail: String| Some(Refusal { kind: kind.to_owned(), detail });
     let check = |collection, (at, _): &(usize, Change)| -> Result<_, read::Error> {
         let Some(ticket) = ticket(context, push, *at) else { return Ok(None) };
-        if refused::consumed(rows, ticket.id())?.is_some() && !FurtherMistake::WorkCountsTwice.is_made() {
+        if refused::consumed(rows, ticket.id())?.is_some() && !SharedMistake::WorkCountsTwice.is_made() {
             return Ok(refusal(ALREADY_DECIDED, "somebody has applied or discarded this work meanwhile".to_owned()));
         }
         if ticket.home.is_some_and(|(home, _)| home == context.cluster)

@@ -1,5 +1,6 @@
 //! The writes with which data leaves: erasure, the fading of removed values, and expiry.
 
+use skerry_channel::authority::Authority;
 use skerry_model::engine::Write;
 use skerry_model::policy::ConflictCount;
 use skerry_model::problem::{Problem, ProblemKind};
@@ -135,7 +136,7 @@ pub fn expire(
     if !conditions.hold(working.etag(context).as_ref()) {
         return Ok(None);
     }
-    let rights = WriteRights { rights: None, writer: None, is_judged: false, context, collection };
+    let rights = WriteRights::new(&Authority::Expiry, context, collection);
     let request = WriteRequest { write: Write::Delete, conditions: Conditions::default(), base: None };
     write::evaluate(rows, rights, &mut working, &request)?;
     Ok(working.effect())

@@ -1,19 +1,20 @@
 //! Asks the write rule of a collection. Changes of linked clusters, repairs and reviews have no writer here, and are not judged.
 
-use skerry_channel::user::User;
+use skerry_channel::authority::RuleUse;
 use skerry_model::DocumentKey;
+use skerry_model::compat::reason::RULE_FAILED;
 use skerry_model::document::View;
 use skerry_model::engine::Delta;
 use skerry_model::engine::json::Transition;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::rule::{RULE_FAILED, RuleCheck};
+use skerry_model::rule::RuleCheck;
 
 use super::rights::WriteRights;
 use super::{WorkingDocument, chooser, not_now};
-use crate::shard::mistake::FurtherMistake;
+use crate::shard::mistake::SharedMistake;
 
-const MISTAKES: [FurtherMistake; 3] =
-    [FurtherMistake::RuleBaseOnly, FurtherMistake::RuleMergedOnly, FurtherMistake::RulePerRun];
+const MISTAKES: [SharedMistake; 3] =
+    [SharedMistake::RuleBaseOnly, SharedMistake::RuleMergedOnly, SharedMistake::RulePerRun];
 
 impl WriteRights<'_> {
     pub(super) fn has_rule(self) -> bool {
@@ -21,7 +22,7 @@ impl WriteRights<'_> {
     }
 
     fn rule_digest(self) -> Option<skerry_model::PluginDigest> {
-        self.context.catalog.rule_digest(self.collection.id).filter(|_| self.is_judged)
+        self.context.catalog.rule_digest(self.collection.id).filter(|_| self.checks.rule != RuleUse::Skip)
     }
 
     /// Judges a write whose writer saw `before`.
@@ -60,27 +61,32 @@ impl WriteRights<'_> {
 
     fn ask(self, key: &DocumentKey, ask: impl FnOnce(&RuleCheck<'_>) -> Result<(), Problem>) -> Result<(), Problem> {
         let Some(digest) = self.rule_digest() else { return Ok(()) };
-        let Some((writer, roles)) = self.writer.map(User::as_str).zip(self.writer.and_then(User::roles)) else {
+        let RuleUse::Judge(signature) = self.checks.rule else {
             return Err(not_now(
                 "the node that took this write does not know of write rules yet: try again".to_owned(),
             ));
         };
         let plugin = self.context.resolvers.resolver(digest).map_err(not_now)?;
         let missing = || Problem::new(ProblemKind::Refused, format!("{RULE_FAILED}: version {digest} exports no rule"));
-        ask(&RuleCheck { rule: plugin.rule().ok_or_else(missing)?, key: key.as_str(), writer, roles })
+        ask(&RuleCheck {
+            rule: plugin.rule().ok_or_else(missing)?,
+            key: key.as_str(),
+            writer: signature.name(),
+            roles: signature.roles(),
+        })
     }
 }
 
 fn judge_wrongly(
     rule: &RuleCheck<'_>,
-    mistake: FurtherMistake,
+    mistake: SharedMistake,
     changes: &[Transition],
     (present, merged): (Option<&View>, Option<&View>),
 ) -> Result<(), Problem> {
     let check = |(first, last): (&Transition, &Transition)| rule.check(first.before.as_ref(), last.after.as_ref());
     match mistake {
-        FurtherMistake::RuleBaseOnly => return changes.iter().zip(changes).try_for_each(check),
-        FurtherMistake::RulePerRun => changes.first().zip(changes.last()).map_or(Ok(()), check)?,
+        SharedMistake::RuleBaseOnly => return changes.iter().zip(changes).try_for_each(check),
+        SharedMistake::RulePerRun => changes.first().zip(changes.last()).map_or(Ok(()), check)?,
         _ => {}
     }
     rule.check_merge(present, merged)

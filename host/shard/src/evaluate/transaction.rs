@@ -1,6 +1,6 @@
 //! Evaluates the documents of a transaction in one shard: all of them succeed, or the transaction is refused.
 
-use skerry_channel::rights::Rights;
+use skerry_channel::authority::{Authority, Scope};
 use skerry_model::engine::MergeDocument;
 use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
@@ -21,6 +21,8 @@ use crate::shard::live::Live;
 use crate::shard::read;
 use crate::shard::record::{Documents, VersionEffect};
 use crate::shard::transaction::{DocumentOutcome, OutcomeId, OutcomeVersion, Part, ReadVersion};
+
+pub use super::compat::{evaluate_part, read_outcome, try_writes};
 
 /// A document of a transaction, with what its evaluation needs.
 pub struct PlannedDocument<'a> {
@@ -48,24 +50,11 @@ pub struct PartRefusal {
 ///
 /// # Errors
 /// The first document that cannot be read or written, or that does not meet its conditions.
-pub fn evaluate_part(
-    rows: &dyn OrderedStore,
-    context: &Context,
-    documents: Vec<PlannedDocument<'_>>,
-    read_bytes_left: usize,
-) -> Result<PartEvaluation, Box<PartRefusal>> {
-    evaluate_part_within(rows, context, None, documents, read_bytes_left)
-}
-
-/// Like [`evaluate_part`], with the rights of the sender if they depend on the documents.
-///
-/// # Errors
-/// The same.
 #[doc(hidden)]
 pub fn evaluate_part_within(
     rows: &dyn OrderedStore,
     context: &Context,
-    rights: Option<&Rights>,
+    scope: &Scope,
     documents: Vec<PlannedDocument<'_>>,
     read_bytes_left: usize,
 ) -> Result<PartEvaluation, Box<PartRefusal>> {
@@ -73,7 +62,7 @@ pub fn evaluate_part_within(
     let part = Part { writes, reads: Vec::new() };
     let evaluation = PartEvaluation { part, outcomes: Vec::new(), live: Vec::new(), folds: Vec::new() };
     let mut builder =
-        PartBuilder { rows, context, rights, evaluation, read_bytes_left, versions: 0, logged: 0, loaded: 0 };
+        PartBuilder { rows, context, scope, evaluation, read_bytes_left, versions: 0, logged: 0, loaded: 0 };
     for planned in documents {
         let (at, document) = (&planned.plan.at, (planned.collection.id, planned.plan.at.key.clone()));
         let mut evaluated = ReadVersion { document, version: None };
@@ -87,7 +76,7 @@ pub fn evaluate_part_within(
 struct PartBuilder<'a> {
     rows: &'a dyn OrderedStore,
     context: &'a Context,
-    rights: Option<&'a Rights>,
+    scope: &'a Scope,
     evaluation: PartEvaluation,
     read_bytes_left: usize,
     /// The number of new versions so far.
@@ -109,7 +98,7 @@ impl PartBuilder<'_> {
         }
         if plan.writes.is_empty() {
             let outcome =
-                read_outcome_within(self.rows, self.context, self.rights, collection, plan, evaluated.version)?;
+                read_outcome_within(self.rows, self.context, self.scope, collection, plan, evaluated.version)?;
             check_conditions(self.context, plan, &outcome)?;
             self.read_bytes_left = self.read_bytes_left.checked_sub(outcome.read_bytes()).ok_or_else(too_much_read)?;
             self.evaluation.part.reads.push(evaluated.clone());
@@ -121,13 +110,8 @@ impl PartBuilder<'_> {
             return Err(changed());
         }
         self.evaluation.folds.extend(fold.map(|fold| (working.place(), fold)));
-        let rights = WriteRights {
-            is_judged: true,
-            rights: self.rights,
-            writer: plan.user.as_ref(),
-            context: self.context,
-            collection,
-        };
+        let authority = Authority::decode(plan.user.clone(), self.scope.clone());
+        let rights = WriteRights::new(&authority, self.context, collection);
         let change = write_all(self.rows, rights, &mut working, plan)?;
         renew_if_overgrown(self.context, collection, &mut working);
         self.add_written(plan, collection, working, change, evaluated)
@@ -177,29 +161,16 @@ impl PartBuilder<'_> {
     }
 }
 
-/// The outcome of a document that is not written. `version` is the version to read; `None` if there is none.
+/// The outcome of a document that is not written. `version` is the version to read; `None` if there is none. A document that the
+/// scope does not cover counts as missing.
 ///
 /// # Errors
 /// A problem when rows cannot be read, or a strict collection still waits for the writes of a linked cluster.
-pub fn read_outcome(
-    rows: &dyn OrderedStore,
-    context: &Context,
-    collection: &Collection,
-    plan: &DocumentPlan,
-    version: Option<VersionId>,
-) -> Result<DocumentOutcome, Problem> {
-    read_outcome_within(rows, context, None, collection, plan, version)
-}
-
-/// Like [`read_outcome`]. A document that the rights do not cover counts as missing.
-///
-/// # Errors
-/// The same.
 #[doc(hidden)]
 pub fn read_outcome_within(
     rows: &dyn OrderedStore,
     context: &Context,
-    rights: Option<&Rights>,
+    scope: &Scope,
     collection: &Collection,
     plan: &DocumentPlan,
     version: Option<VersionId>,
@@ -207,7 +178,7 @@ pub fn read_outcome_within(
     context.catalog.links.check_read(&plan.at.collection, collection, context.timeline)?;
     let found = version.map(|version| read::version(rows, collection.id, &plan.at.key, version)).transpose();
     let found = found.map_err(|error| storage_problem(&error))?.filter(|found| {
-        found.view.is_some() && may_read(rights, &context.catalog, (collection.id, &plan.at.key), found.view.as_ref())
+        found.view.is_some() && may_read(scope, &context.catalog, (collection.id, &plan.at.key), found.view.as_ref())
     });
     let version = found.as_ref().map(|found| {
         let version = (OutcomeId::Old(found.id), found.version.plugin, found.version.epoch);
@@ -241,35 +212,18 @@ pub struct Trial {
 ///
 /// # Errors
 /// A problem if the document cannot be loaded.
-pub fn try_writes(
-    rows: &dyn OrderedStore,
-    context: &Context,
-    collection: &Collection,
-    plan: &DocumentPlan,
-) -> Result<Trial, Problem> {
-    try_writes_within(rows, context, None, collection, plan)
-}
-
-/// Like [`try_writes`], with the rights of the sender if they depend on the document.
-///
-/// # Errors
-/// The same.
 #[doc(hidden)]
 pub fn try_writes_within(
     rows: &dyn OrderedStore,
     context: &Context,
-    rights: Option<&Rights>,
+    scope: &Scope,
     collection: &Collection,
     plan: &DocumentPlan,
 ) -> Result<Trial, Problem> {
     let (mut working, _) = load(rows, context, collection, plan, None)?;
     let seen = working.head().map(|head| head.version).into();
-    let last = write_each(
-        rows,
-        WriteRights { is_judged: true, rights, writer: plan.user.as_ref(), context, collection },
-        &mut working,
-        plan,
-    );
+    let authority = Authority::decode(plan.user.clone(), scope.clone());
+    let last = write_each(rows, WriteRights::new(&authority, context, collection), &mut working, plan);
     Ok(Trial { seen, result: last.map(|change| (working, change)) })
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
+use skerry_channel::authority::Authority;
 use skerry_model::document::{self, View};
 use skerry_model::engine::rebase::LateMerge;
 use skerry_model::engine::{self, AssessedView, Basis, Delta, Settling, Version, Write, WriteContext};
@@ -18,7 +19,7 @@ use skerry_store::OrderedStore;
 
 use super::base::{self, Based, PastVersion};
 use super::renew::renew_if_overgrown;
-use super::rights::{Sender, WriteRights};
+use super::rights::WriteRights;
 use super::schema::{self, NextVersion};
 use super::working_document::NewView;
 use super::{Context, WorkingDocument, chooser, storage_problem};
@@ -51,39 +52,26 @@ pub struct WriteEvaluation {
 
 /// Evaluates writes to one document in their order.
 #[must_use]
-pub fn evaluate_writes(
-    rows: &dyn OrderedStore,
-    context: &Context,
-    collection: &Collection,
-    working: WorkingDocument,
-    requests: &[&WriteRequest],
-) -> WriteEvaluation {
-    let sender = Sender::default();
-    let requests: Vec<_> = requests.iter().map(|request| (*request, &sender)).collect();
-    evaluate_writes_within(rows, context, collection, working, &requests)
-}
-
-/// Like [`evaluate_writes`]. Each write comes with its sender.
-#[must_use]
 pub fn evaluate_writes_within(
     rows: &dyn OrderedStore,
     context: &Context,
     collection: &Collection,
     mut working: WorkingDocument,
-    requests: &[(&WriteRequest, &Sender)],
+    requests: &[(&WriteRequest, &Authority)],
 ) -> WriteEvaluation {
     // After a panic or a refusal on this short way, the full evaluation gives the answer.
-    if let [(request, sender)] = requests
-        && let Ok(Some(first)) =
-            catch_unwind(AssertUnwindSafe(|| first_version(sender.to(context, collection), &working, request)))
+    if let [(request, authority)] = requests
+        && let Ok(Some(first)) = catch_unwind(AssertUnwindSafe(|| {
+            first_version(WriteRights::new(authority, context, collection), &working, request)
+        }))
     {
         working.create(&context.core, context.time_ms(), context.catalog.digest(&collection.policy), first);
         let answers = vec![Ok(EvaluatedWrite { change: DocumentChange::Created, position: Some(0) })];
         return WriteEvaluation { effect: working.effect(), working: Some(working), answers };
     }
     let mut answers = Vec::with_capacity(requests.len());
-    for &(request, sender) in requests {
-        let rights = sender.to(context, collection);
+    for &(request, authority) in requests {
+        let rights = WriteRights::new(authority, context, collection);
         // A panic may damage the document in memory. It is dropped below and never used again.
         let evaluated = catch_unwind(AssertUnwindSafe(|| evaluate(rows, rights, &mut working, request)));
         let Ok(answer) = evaluated else {
@@ -140,7 +128,7 @@ pub(super) fn evaluate(
     }
     if collection.policy.merges() {
         rights.check_present(working)?;
-    } else if rights.rights.is_some() {
+    } else if rights.checks.scope.is_by_content() {
         rights.check_view(working.key(), present_view(rows, collection, working)?.as_ref())?;
     }
     let is_shared_strict = !collection.policy.merges() && collection.shared().is_some();

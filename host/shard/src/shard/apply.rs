@@ -3,6 +3,7 @@
 //! [`indexes`]. Every record has a result.
 
 mod changes;
+mod compat;
 mod documents;
 mod erasures;
 mod links;
@@ -14,12 +15,12 @@ use bytes::Bytes;
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::ids::ScnExhausted;
 use skerry_model::policy::EngineKind;
-use skerry_model::{ClusterId, CollectionId, DocumentKey, Epoch, PluginDigest, Scn, VersionId};
+use skerry_model::{CatalogVersion, ClusterId, CollectionId, DocumentKey, Epoch, PluginDigest, Scn, VersionId};
 use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 
 use self::changes::{ChangeInstaller, forget_answers};
+use super::catalog::change::CatalogChange;
 use super::catalog::{Catalog, CatalogStep};
-use super::envelope::FurtherEffect;
 use super::finished::{FinishedChange, FinishedChanges};
 use super::format::Format;
 use super::intents::{Access, Intents, StandingIntents};
@@ -31,11 +32,14 @@ use super::keys::{
     archived, attachment, audit, automerge, catalog, change, decision, edge, ended, erasure, feed, fold, head, horizon,
     issuers, lineage, plugin, token, tombstone, version,
 };
-use super::record::{Applied, Effect, Record};
+use super::log_effect::{LogEffect, LogRecord, RepeatableEffect};
+use super::record::{Applied, Effect};
 use super::transaction::IntentId;
 use super::{DocumentId, conflicts, indexes, read};
 use crate::shard::limits::{DELTAS_STEP_BYTES, DOCUMENT_BYTES_FORGOTTEN, DOCUMENT_ROWS_FORGOTTEN, FEED_STEP};
 use crate::shard::mistake::Mistake;
+
+pub use self::compat::apply;
 
 /// Why the node must stop: its rows are damaged, or the shard has no SCN left.
 #[derive(Debug, thiserror::Error)]
@@ -107,13 +111,89 @@ pub struct ConflictCounts {
 ///
 /// # Errors
 /// [`Error`]: the node must stop.
-pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Application, Error> {
-    let ShardView { header, catalog: known, rows, .. } = shard;
-    let scn = Scn::assign(header.scn, record.proposed)?;
+#[doc(hidden)]
+pub fn apply_record(shard: ShardView<'_>, index: u64, record: &LogRecord) -> Result<Application, Error> {
+    let scn = Scn::assign(shard.header.scn, record.proposed)?;
+    let catalog_scn = if record.is_migrated() { Scn::ZERO } else { scn };
+    let application = match &record.effect {
+        LogEffect::Base(effect) => apply_base(shard, effect, Position { index, scn, catalog_scn })?,
+        LogEffect::Setting(version, step) => {
+            change_catalog(shard, *version, step.clone().into(), Position { index, scn, catalog_scn })?
+        }
+        LogEffect::Repeatable(effect) => apply_repeatable(shard.rows, effect, scn)?,
+    };
+    assert!(application.scn > shard.header.scn, "the SCNs of a shard increase strictly");
+    assert!(
+        application
+            .catalog
+            .as_ref()
+            .is_none_or(|next| next.version == shard.catalog.version.next() && next.format >= shard.catalog.format),
+        "a record takes the catalog one step further, and never to an older format"
+    );
+    Ok(application)
+}
+
+/// Where a record is in its log.
+#[derive(Clone, Copy)]
+struct Position {
+    index: u64,
+    scn: Scn,
+    /// The SCN that a step of the catalog stores. Those of release 0.1.0 have none.
+    catalog_scn: Scn,
+}
+
+fn change_catalog(
+    ShardView { catalog: known, rows, .. }: ShardView<'_>,
+    version: CatalogVersion,
+    change: CatalogChange,
+    Position { scn, catalog_scn, .. }: Position,
+) -> Result<Application, Error> {
+    if version != known.version.next() {
+        return Ok(Application::new(scn));
+    }
     let mut batch = Batch::new();
-    let mut moved = None;
+    let next = known.after_change(&change);
+    for digest in next.gone_since(known) {
+        forget_component(&mut batch, rows, digest)?;
+    }
+    if next.archive != known.archive {
+        batch.delete(archived::key());
+    }
+    if known.format < Format::CONSOLE && next.format >= Format::CONSOLE {
+        conflicts::build_step(&mut batch, rows, &head::all())?;
+    }
+    if let CatalogChange::Base(CatalogStep::Edge { name, command }) = &change {
+        links::steer_edge(&mut batch, rows, (name, *command), scn)?;
+    }
+    indexes::follow_catalog(&mut batch, rows, known, &next)?;
+    links::note_new_ids(&mut batch, known, &next, &change);
+    catalog::write_change(&mut batch, &next, change, catalog_scn);
+    Ok(Application { batch, applied: Applied::Installed { scn }, catalog: Some(next), ..Application::new(scn) })
+}
+
+fn apply_repeatable(rows: &dyn OrderedStore, effect: &RepeatableEffect, scn: Scn) -> Result<Application, Error> {
+    let mut batch = Batch::new();
+    match effect {
+        RepeatableEffect::ListWork(offered) => refused::list(&mut batch, rows, offered)?,
+        RepeatableEffect::DiscardWork(ids) => refused::discard(&mut batch, rows, ids)?,
+        RepeatableEffect::HideHistory(all) => erasures::hide_history(&mut batch, rows, all)?,
+        RepeatableEffect::Scrubbed { node, timeline, up_to } => {
+            erasure::write_scrub(&mut batch, (*node, *timeline), *up_to, scn);
+        }
+        RepeatableEffect::File(change) => attachment::apply(&mut batch, rows, change, scn)?,
+        RepeatableEffect::FileCursor { cluster, is_pull, position } => {
+            batch.put(attachment::cursor_key(*cluster, *is_pull), position.clone());
+        }
+    }
+    Ok(Application { batch, applied: Applied::Installed { scn }, ..Application::new(scn) })
+}
+
+fn apply_base(shard: ShardView<'_>, effect: &Effect, position: Position) -> Result<Application, Error> {
+    let ShardView { header, catalog: known, rows, .. } = shard;
+    let Position { index, scn, .. } = position;
+    let mut batch = Batch::new();
     let mut founded = None;
-    let installed = match &record.effect {
+    let installed = match effect {
         Effect::Found { cluster, timeline } => {
             let line = (*cluster, *timeline);
             let begins = header.cluster != Some(line);
@@ -142,35 +222,7 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
             forget_answers(&mut batch, rows, *before)?;
             true
         }
-        Effect::Catalog { version, step } => {
-            let holds = *version == known.version.next();
-            if holds {
-                let (_, envelope) = record.catalog_step().expect("the effect is a step");
-                let next = known.after_envelope(&envelope);
-                for digest in next.gone_since(known) {
-                    forget_component(&mut batch, rows, digest)?;
-                }
-                if next.archive != known.archive {
-                    batch.delete(archived::key());
-                }
-                if known.format < Format::CONSOLE && next.format >= Format::CONSOLE {
-                    conflicts::build_step(&mut batch, rows, &head::all())?;
-                }
-                if let CatalogStep::Edge { name, command } = step {
-                    links::steer_edge(&mut batch, rows, (name, *command), scn)?;
-                }
-                indexes::follow_catalog(&mut batch, rows, known, &next)?;
-                links::note_new_ids(&mut batch, known, &next, step);
-                catalog::write_envelope(
-                    &mut batch,
-                    &next,
-                    envelope,
-                    if record.is_migrated() { Scn::ZERO } else { scn },
-                );
-                moved = Some(next);
-            }
-            holds
-        }
+        Effect::Catalog { version, step } => return change_catalog(shard, *version, step.clone().into(), position),
         Effect::ForgetFeed { up_to } => {
             let holds = *up_to > feed::floor::<read::Error>(rows)?;
             if holds {
@@ -269,25 +321,10 @@ pub fn apply(shard: ShardView<'_>, index: u64, record: &Record) -> Result<Applic
             }
             holds
         }
-        Effect::Nothing => {
-            match &record.with {
-                Some(FurtherEffect::ListWork(offered)) => refused::list(&mut batch, rows, offered)?,
-                Some(FurtherEffect::DiscardWork(ids)) => refused::discard(&mut batch, rows, ids)?,
-                Some(FurtherEffect::HideHistory(all)) => erasures::hide_history(&mut batch, rows, all)?,
-                Some(FurtherEffect::Scrubbed(node, timeline, up_to)) => {
-                    erasure::write_scrub(&mut batch, (*node, *timeline), *up_to, scn)
-                }
-                Some(FurtherEffect::File(change)) => attachment::apply(&mut batch, rows, change, scn)?,
-                Some(FurtherEffect::FileCursor(cluster, is_pull, cursor)) => {
-                    batch.put(attachment::cursor_key(*cluster, *is_pull), cursor.clone())
-                }
-                Some(FurtherEffect::Step(_)) | None => {}
-            }
-            true
-        }
+        Effect::Nothing => true,
     };
     let applied = if installed { Applied::Installed { scn } } else { Applied::Stale };
-    Ok(Application { batch, applied, scn, catalog: moved, founded, ..Application::new(scn) })
+    Ok(Application { batch, applied, founded, ..Application::new(scn) })
 }
 
 fn install_writes(shard: ShardView<'_>, scn: Scn, index: u64, changes: &FinishedChanges) -> Result<Application, Error> {
@@ -531,7 +568,7 @@ mod tests {
     use super::*;
     use crate::shard::keys::head::StoredSize;
     use crate::shard::keys::version::StoredView;
-    use crate::shard::record::{DocumentEffect, Documents, SharedVersion, VersionEffect};
+    use crate::shard::record::{DocumentEffect, Documents, Record, SharedVersion, VersionEffect};
 
     fn version() -> VersionEffect {
         VersionEffect {

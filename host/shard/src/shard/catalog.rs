@@ -4,6 +4,8 @@
 
 #[doc(hidden)]
 pub mod attachments;
+#[doc(hidden)]
+pub mod change;
 pub mod deletions;
 #[doc(hidden)]
 pub mod expiry;
@@ -295,7 +297,7 @@ impl CatalogStep {
     /// Whether only a cluster with the format [`Format::LINKS`] may log the step.
     #[must_use]
     pub const fn needs_links_format(&self) -> bool {
-        matches!(self, Self::Links(_) | Self::Edge { .. } | Self::CreateCollection { local: true, .. })
+        matches!(self.traits().since, Format::LINKS)
     }
 }
 

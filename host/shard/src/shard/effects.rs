@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use skerry_store::Batch;
 
 use super::limits::HASHED_STEP_BYTES;
-use super::record::Record;
+use super::log_effect::LogRecord;
 
 /// Number of latest records whose hashes a replica remembers: more than it applies between two promises of a peer.
 pub const MARKS_MAX: usize = 16_384;
@@ -23,9 +23,10 @@ impl EffectHash {
     pub(super) const MIGRATED: Self = Self([0xff; 32]);
 
     /// The hash after a log entry. `record` is `None` for an entry of Raft itself.
+    #[doc(hidden)]
     #[must_use]
-    pub fn after_entry(self, index: u64, record: Option<&Record>, batch: &Batch) -> Self {
-        if record.map_or(self == Self::MIGRATED, Record::is_migrated) {
+    pub fn after_record(self, index: u64, record: Option<&LogRecord>, batch: &Batch) -> Self {
+        if record.map_or(self == Self::MIGRATED, LogRecord::is_migrated) {
             Self::MIGRATED
         } else {
             self.after(index, batch)

@@ -7,7 +7,7 @@
 use std::cell::Cell;
 
 #[doc(hidden)]
-pub use skerry_channel::mistake::FurtherMistake;
+pub use skerry_channel::mistake::SharedMistake;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mistake {

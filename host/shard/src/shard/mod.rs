@@ -5,10 +5,10 @@ pub mod ancestry;
 pub mod apply;
 pub mod catalog;
 pub mod claims;
+#[doc(hidden)]
+pub mod compat;
 pub mod conflicts;
 pub mod effects;
-#[doc(hidden)]
-pub mod envelope;
 pub mod finished;
 pub mod format;
 pub mod indexes;
@@ -16,6 +16,8 @@ pub mod intents;
 pub mod keys;
 pub mod limits;
 pub mod live;
+#[doc(hidden)]
+pub mod log_effect;
 pub mod migration;
 pub mod mistake;
 pub mod raft;

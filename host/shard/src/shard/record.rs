@@ -25,7 +25,7 @@ use super::ancestry::Ancestry;
 use super::catalog::CatalogStep;
 use super::catalog::indexes::IndexId;
 use super::claims::Claims;
-use super::envelope::{EffectEnvelope, FurtherEffect, StepEnvelope};
+use super::compat::log::EffectAddition;
 use super::finished::FinishedChanges;
 use super::format::Format;
 use super::keys::archived::ArchivedLog;
@@ -42,6 +42,7 @@ use super::keys::reissued::{Originals, Reissued};
 use super::keys::stranded::StrandedDocument;
 use super::keys::token::StoredToken;
 use super::keys::version::StoredView;
+use super::log_effect::{Invalidation, Purpose};
 use super::migration::record::{OldRecord, is_old};
 use super::raft::Command;
 use super::transaction::{Answer, Attempt, RequestKey, ShardChange};
@@ -56,12 +57,12 @@ pub struct Unreadable {
 
 #[derive(Debug, Clone, PartialEq, Serialize_tuple, Deserialize_tuple)]
 pub struct Record {
-    format: Format,
+    pub(super) format: Format,
     /// The SCN that the leader proposes. The record gets max(proposed, last + 1).
     pub proposed: Scn,
     pub effect: Effect,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) with: Option<FurtherEffect>,
+    pub(super) addition: Option<EffectAddition>,
 }
 
 /// What a record changes.
@@ -169,61 +170,13 @@ impl Effect {
     /// Whether applying this can change the answer to a read of the present.
     #[must_use]
     pub const fn changes_answers(&self) -> bool {
-        match self {
-            Self::Found { .. } | Self::Documents(_) | Self::Changes(_) | Self::Finished(_) | Self::Catalog { .. } => {
-                true
-            }
-            Self::Forget(_)
-            | Self::ForgetCollection(_)
-            | Self::ForgetCollectionFrom(..)
-            | Self::ForgetEpoch(_)
-            | Self::ForgetDecisions(_)
-            | Self::ForgetAnswers { .. }
-            | Self::IndexConflicts
-            | Self::IndexAutomergeIds
-            | Self::AdvanceIndex(..)
-            | Self::Pulled(_)
-            | Self::ForgetFeed { .. }
-            | Self::PluginChunk { .. }
-            | Self::Token { .. }
-            | Self::Edge { .. }
-            | Self::Issuers(_)
-            | Self::Audit { .. }
-            | Self::ReceiptSecret(_)
-            | Self::Archived { .. }
-            | Self::Nothing => false,
-        }
+        !matches!(self.traits().invalidates, Invalidation::Nothing)
     }
 
     /// Whether this is what somebody wants to restore, and not a record that the cluster writes for itself.
     #[must_use]
     pub const fn is_content(&self) -> bool {
-        match self {
-            Self::Found { .. }
-            | Self::Documents(_)
-            | Self::Changes(_)
-            | Self::Finished(_)
-            | Self::Catalog { .. }
-            | Self::PluginChunk { .. }
-            | Self::Token { .. }
-            | Self::Edge { .. }
-            | Self::Issuers(_)
-            | Self::Audit { .. }
-            | Self::ReceiptSecret(_) => true,
-            Self::Forget(_)
-            | Self::ForgetCollection(_)
-            | Self::ForgetCollectionFrom(..)
-            | Self::ForgetEpoch(_)
-            | Self::ForgetDecisions(_)
-            | Self::ForgetAnswers { .. }
-            | Self::IndexConflicts
-            | Self::IndexAutomergeIds
-            | Self::AdvanceIndex(..)
-            | Self::Pulled(_)
-            | Self::ForgetFeed { .. }
-            | Self::Archived { .. }
-            | Self::Nothing => false,
-        }
+        matches!(self.traits().purpose, Purpose::Content)
     }
 }
 
@@ -495,7 +448,7 @@ struct Beginning {
     effect: IgnoredAny,
     #[expect(dead_code, reason = "it is skipped")]
     #[serde(default)]
-    with: Option<IgnoredAny>,
+    addition: Option<IgnoredAny>,
 }
 
 impl Record {
@@ -508,29 +461,7 @@ impl Record {
             }
             effect => effect,
         };
-        Self { format, proposed, effect, with: None }
-    }
-
-    #[doc(hidden)]
-    #[must_use]
-    pub fn of_envelope(format: Format, proposed: Scn, EffectEnvelope { effect, with }: EffectEnvelope) -> Self {
-        Self { with, ..Self::new(format, proposed, effect) }
-    }
-
-    /// The step of [`Effect::Catalog`], and the version that it leads to.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn catalog_step(&self) -> Option<(CatalogVersion, StepEnvelope)> {
-        let Effect::Catalog { version, step } = &self.effect else { return None };
-        let with = if let Some(FurtherEffect::Step(with)) = &self.with { Some(with.clone()) } else { None };
-        Some((*version, StepEnvelope { step: step.clone(), with }))
-    }
-
-    /// Like [`Effect::is_content`], with the addition of the effect.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn is_content(&self) -> bool {
-        self.effect.is_content() || self.with.is_some()
+        Self { format, proposed, effect, addition: None }
     }
 
     /// Whether release 0.1.0 has logged this record.

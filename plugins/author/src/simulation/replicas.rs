@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
+use skerry_model::compat::reason::Reason;
 use skerry_model::document::View;
 use skerry_model::engine::{self, Author, Basis, Delta, Engine, MergeDocument, Viewed, Write, WriteContext};
 use skerry_model::policy::Chooser;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::rule::{RULE_FAILED, RuleCheck, WriteRule};
+use skerry_model::rule::{RuleCheck, WriteRule};
 use skerry_model::{Incarnation, Nonce};
 
 use super::file::{Edit, Simulation};
@@ -343,7 +344,9 @@ impl Replica {
 fn is_allowed(verdict: Result<(), Problem>) -> Result<bool, Fault> {
     match verdict {
         Ok(()) => Ok(true),
-        Err(Problem { kind: ProblemKind::Refused, detail, .. }) if !detail.starts_with(RULE_FAILED) => Ok(false),
+        Err(problem) if problem.kind == ProblemKind::Refused && Reason::of(&problem) != Some(Reason::RuleFailed) => {
+            Ok(false)
+        }
         Err(problem) => Err(Fault::Plugin { reason: problem.detail }),
     }
 }

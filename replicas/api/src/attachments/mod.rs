@@ -24,6 +24,7 @@ use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
 use skerry_model::attachment::{Attachment, PART_BYTES, PartList};
+use skerry_model::compat::reason::{FILE_DAMAGED, Reason};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::Address;
 use skerry_model::{ClusterId, Scn, Timeline, cbor};
@@ -32,10 +33,6 @@ use skerry_model::{ClusterId, Scn, Timeline, cbor};
 pub const TRANSFERS: &str = "/v1/attachments/transfers";
 /// The longest encoded call or reply.
 pub const FILE_FRAME_BYTES_MAX: usize = PART_BYTES + (4 << 10);
-
-/// Begins the problem of an edge that lacks a file, and cannot ask for it.
-pub const NEEDS_CORE: &str = "the file needs the core";
-const LAST_REMEDY: &str = "attach the file again";
 
 pub type Answer<T> = Result<T, Problem>;
 pub type Parts<'a> = BoxStream<'a, Answer<Bytes>>;
@@ -185,12 +182,12 @@ pub fn not_offered() -> Problem {
 /// The stored bytes of a file are wrong or missing. `fault` ends where the last remedy can follow.
 #[must_use]
 pub fn damaged(fault: &str) -> Problem {
-    Problem::new(ProblemKind::Refused, format!("{fault} {LAST_REMEDY}"))
+    Problem::new(ProblemKind::Refused, format!("{fault} {FILE_DAMAGED}"))
 }
 
 #[must_use]
 pub fn is_damaged(problem: &Problem) -> bool {
-    problem.kind == ProblemKind::Refused && problem.detail.ends_with(LAST_REMEDY)
+    Reason::of(problem) == Some(Reason::FileDamaged)
 }
 
 /// One end of the transfer of one file.

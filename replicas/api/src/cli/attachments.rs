@@ -9,6 +9,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use json_patch::jsonptr::PointerBuf;
 use serde_json::{Map, Value, json};
 use skerry_model::attachment::Attachment;
+use skerry_model::compat::reason::Reason;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Conditions, Consistency, Match};
 
@@ -16,7 +17,7 @@ use super::documents::At;
 use super::{Error, Output, Past, plain};
 use crate::attachments::bodies::Attached;
 use crate::attachments::local::LocalFile;
-use crate::attachments::{Answer, FileEnd, FileRequest, NEEDS_CORE, Naming, copy, is_damaged, list};
+use crate::attachments::{Answer, FileEnd, FileRequest, Naming, copy, list};
 use crate::client::{self, Client};
 
 /// How often a name is written again because others have changed the document meanwhile.
@@ -96,10 +97,7 @@ pub async fn copy_files(
 
 /// Whether one file is not to be had. Any other failure would hit all files, and stops a command.
 pub(super) fn is_lacking(problem: &Problem) -> bool {
-    problem.is_attachment_pending()
-        || problem.is_erased()
-        || is_damaged(problem)
-        || problem.detail.starts_with(NEEDS_CORE)
+    matches!(Reason::of(problem), Some(Reason::FilePending | Reason::Erased | Reason::FileDamaged | Reason::NeedsCore))
         || problem.kind == ProblemKind::DocumentNotFound
 }
 

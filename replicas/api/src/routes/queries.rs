@@ -16,6 +16,7 @@ use bytes::Bytes;
 use futures::stream;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use skerry_channel::authority::Scope;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Moment;
 use skerry_model::{CollectionName, IndexName};
@@ -157,9 +158,9 @@ impl QueryHandler {
         let (is_live, format) = (wants_events(&head.headers), Format::wanted(&head.headers, DOCUMENT_FORMATS));
         // The head is a part of the connection's read buffer.
         drop(head);
-        let rights = sender.and_then(|sender| sender.selectors_in(Some(&collection), &prefix));
+        let scope = sender.map(|sender| sender.scope_in(Some(&collection), &prefix));
         let mut query = compile(collection, prefix, text).await?;
-        if let Some(rights) = &rights {
+        if let Some(Scope::ByContent(rights)) = &scope {
             query = self.selected.documents()?.restrict(rights, &query);
         }
         let reserved = ANSWERS.reserve(PAGE_BYTES_MAX).await?;
@@ -168,7 +169,7 @@ impl QueryHandler {
             return Ok(events(LiveQuery::open(Arc::clone(&self.queries), query, consistency).await?, has_groups));
         }
         let answer = self.queries.query(query, consistency).await?;
-        if rights.is_some() && matches!(answer, Answer::Explanation(_)) {
+        if scope.is_some_and(|scope| scope.is_by_content()) && matches!(answer, Answer::Explanation(_)) {
             let detail = "explain counts the documents of others, so it needs a right without a selector";
             return Err(Problem::new(ProblemKind::NotAllowed, detail).into());
         }

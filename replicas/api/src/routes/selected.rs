@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use skerry_channel::authority::Scope;
 use skerry_channel::rights::Rights;
 
 use skerry_model::CollectionName;
@@ -52,9 +53,9 @@ impl MaybeSelected {
 
 impl<R: DocumentReader> Served<R> {
     pub(super) async fn get(&self, sender: &Sender, at: Address, consistency: Consistency) -> Result<Read, Problem> {
-        match sender.as_deref().and_then(Principal::selectors) {
-            Some(rights) => self.selected.documents()?.get(&rights, at, consistency).await,
-            None => self.documents.read(at, consistency).await,
+        match sender.as_deref().map(Principal::scope) {
+            Some(Scope::ByContent(rights)) => self.selected.documents()?.get(&rights, at, consistency).await,
+            Some(Scope::KeyChecked | Scope::Core) | None => self.documents.read(at, consistency).await,
         }
     }
 }
@@ -66,16 +67,16 @@ impl<D: Documents> Served<D> {
         at: Address,
         consistency: Consistency,
     ) -> Result<ConflictReport, Problem> {
-        match sender.as_deref().and_then(Principal::selectors) {
-            Some(rights) => self.selected.documents()?.conflicts(&rights, at, consistency).await,
-            None => self.documents.conflict_report(at, consistency).await,
+        match sender.as_deref().map(Principal::scope) {
+            Some(Scope::ByContent(rights)) => self.selected.documents()?.conflicts(&rights, at, consistency).await,
+            Some(Scope::KeyChecked | Scope::Core) | None => self.documents.conflict_report(at, consistency).await,
         }
     }
 
     pub(super) async fn scan(&self, sender: &Sender, collection: CollectionName, scan: Scan) -> Result<Page, Problem> {
-        match sender.as_ref().and_then(|sender| sender.selectors_in(Some(&collection), &scan.prefix)) {
-            Some(rights) => self.selected.documents()?.scan(&rights, collection, scan).await,
-            None => self.documents.scan(collection, scan).await,
+        match sender.as_ref().map(|sender| sender.scope_in(Some(&collection), &scan.prefix)) {
+            Some(Scope::ByContent(rights)) => self.selected.documents()?.scan(&rights, collection, scan).await,
+            Some(Scope::KeyChecked | Scope::Core) | None => self.documents.scan(collection, scan).await,
         }
     }
 

@@ -8,7 +8,7 @@ use crate::limits::VERDICT_RANGES_MAX;
 use crate::message::{Refusal, Verdict};
 
 /// Ends the reason of a stranded change that the core may have all the same.
-pub const CHECK_BEFORE_RETRY: &str = "check the core before a retry, which could apply it twice";
+pub const CHECK_BEFORE_RETRY: &str = skerry_model::compat::reason::CHECK_BEFORE_RETRY;
 
 /// Consecutive changes with the same verdict.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

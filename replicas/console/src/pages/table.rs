@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use skerry_model::CollectionName;
+use skerry_model::compat::reason::suggests_items_of;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, VersionState};
 use skerry_query::{Count, Explanation, Find, Found, FoundPage};
@@ -113,7 +114,7 @@ impl Table<'_> {
         let mut suggested = self.ask::<Explanation>(&self.find.clone().explain())?.suggested_index;
         // An explanation samples only the first documents. The refusal may have found arrays in later ones.
         for field in suggested.iter_mut().flatten() {
-            if ['\'', ','].iter().any(|before| problem.detail.contains(&format!("{before}{field}[]"))) {
+            if suggests_items_of(&problem, field) {
                 field.push_str("[]");
             }
         }

@@ -2,9 +2,10 @@
 
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
-use skerry_api::attachments::{Answer, FileEnd, FileId, FileReply, FileRequest, NEEDS_CORE, unavailable};
+use skerry_api::attachments::{Answer, FileEnd, FileId, FileReply, FileRequest, unavailable};
 use skerry_api::tasks::Instant;
 use skerry_model::causes::with_causes;
+use skerry_model::compat::reason::NEEDS_CORE;
 use skerry_model::problem::{Problem, ProblemKind};
 
 use super::Files;

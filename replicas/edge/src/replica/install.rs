@@ -8,7 +8,7 @@ use skerry_channel::clock::ClockOffset;
 use skerry_channel::envelope::Wholeness;
 use skerry_channel::limits::MANIFEST_ENTRIES_MAX;
 use skerry_channel::message::{Batch, Catalog, Collection, Document, Manifest, MergeState, Pull, Welcome};
-use skerry_channel::mistake::FurtherMistake;
+use skerry_channel::mistake::SharedMistake;
 use skerry_channel::pull::{self, BatchDecision, Cursor, Position};
 use skerry_channel::subscription::Subscription;
 use skerry_model::engine::{Delta, Engine, MergeDocument, Version};
@@ -324,7 +324,7 @@ impl Replica {
         // All manifests of a pull share the limit, so that the frame stays within its own limit.
         let most = (MANIFEST_ENTRIES_MAX / usize::from(home.shards.max(1))).max(1);
         let held = self.published_versions((after.as_ref(), None), most, |collection, key| {
-            if FurtherMistake::ManifestByContent.is_made()
+            if SharedMistake::ManifestByContent.is_made()
                 && let Ok(Some(Head { view: Some(view), .. })) =
                     self.head(&DocumentId { collection: collection.id, key: key.clone() })
                 && !self.known.selection().covers(&collection.name, key, &view)
@@ -876,7 +876,7 @@ impl Replica {
     /// Pending changes of this edge are kept, on an
     /// empty document, until the core judges them.
     fn drop_published(&mut self, place: &DocumentId) -> Result<(), Error> {
-        if FurtherMistake::GoneDropsUnsent.is_made() {
+        if SharedMistake::GoneDropsUnsent.is_made() {
             self.drop_unsent(place)?;
         }
         let mut stored = self.stored(place)?;

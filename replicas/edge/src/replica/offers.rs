@@ -6,14 +6,14 @@
 use skerry_channel::envelope;
 use skerry_channel::limits::{OFFERED_BYTES_MAX, OFFERS_MAX, REFUSAL_CHARS_MAX, REPORTED_TICKETS_MAX};
 use skerry_channel::message::Refusal;
-use skerry_channel::push::verdicts::CHECK_BEFORE_RETRY;
 use skerry_channel::refused::{Base, Edit, RefusedWork, RefusedWrite, Ticket, WorkFate, WorkReport};
+use skerry_model::compat::reason::Reason;
 use skerry_model::request::Address;
 use skerry_model::{ClusterId, Nonce};
 use skerry_store::{Direction, Limit};
 
 use super::outbox::EVERYTHING;
-use super::stranded::{IF_COPIED, RESTORED, StrandedRow};
+use super::stranded::{RESTORED, StrandedRow};
 use super::{Error, Replica, RequestError, StrandedId, stored_value};
 use crate::keys::offer::{Offer, ROWS};
 use crate::keys::outbox::{Operation, OutboxEntry};
@@ -206,7 +206,7 @@ impl Replica {
 }
 
 fn can_be_offered(Stranded { entry, refusal, .. }: &Stranded) -> bool {
-    let is_in_doubt = refusal.detail.contains(CHECK_BEFORE_RETRY) && !refusal.detail.contains(IF_COPIED);
+    let is_in_doubt = Reason::of_stranded(&refusal.detail) == Some(Reason::InDoubt);
     let core_may_have_it = is_in_doubt || refusal.kind == RESTORED || entry.withdrawn.is_some();
     !core_may_have_it && !matches!(entry.operation, Operation::Settle { .. } | Operation::Nothing)
 }

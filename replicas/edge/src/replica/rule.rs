@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use skerry_channel::authority::Signature;
 use skerry_channel::envelope::Rules;
 use skerry_model::document::View;
 use skerry_model::problem::ProblemKind;
@@ -37,7 +38,8 @@ impl Replica {
         let component = || self.stored_component(&rule.digest).ok().flatten();
         let plugin = self.resolvers.under(&rule.profile).resolver(rule.digest, &component).ok();
         let Some(rule) = plugin.as_ref().and_then(|plugin| plugin.rule()) else { return Ok(()) };
-        let (writer, roles) = (rules.writer.as_str(), rules.writer.roles().unwrap_or_default());
+        let writer = rules.writer.as_str();
+        let roles = Signature::decode(&rules.writer).map(|signature| signature.roles()).unwrap_or_default();
         match (RuleCheck { rule, key: key.as_str(), writer, roles }).check(before, after) {
             Err(problem) if problem.kind == ProblemKind::Unavailable => Ok(()),
             verdict => verdict,

@@ -30,9 +30,6 @@ pub(super) const RESTORED: &str = "restored";
 /// In the core's refusal of a follow-up, these words stand before the hash or the number of the change that it lacks.
 const BUILDS_ON: &str = "builds on ";
 
-/// Marks a doubt that only a copied folder can have.
-pub(super) const IF_COPIED: &str = "if this folder was copied or restored";
-
 /// The reason for a change whose verdict nobody knows.
 pub(super) fn in_doubt() -> Refusal {
     let detail = format!("the core no longer knows whether it has this change: {CHECK_BEFORE_RETRY}");

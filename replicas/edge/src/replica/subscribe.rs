@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use skerry_channel::envelope::{self, RequestAdditions, Wholeness};
-use skerry_channel::mistake::FurtherMistake;
+use skerry_channel::mistake::SharedMistake;
 use skerry_channel::pull::{Cursor, Position};
 use skerry_channel::rights::Rights;
 use skerry_channel::selection::Selection;
@@ -122,7 +122,7 @@ impl Replica {
         self.subscribed = Subscribed { leaving, selected: wanted.has_selectors().then(|| Arc::new(wanted)), ..plain };
         self.known = Arc::new((*self.known).clone().with_subscription(&self.subscribed));
         self.leaving = leaving.then(UnwantedDocuments::default);
-        let before = FurtherMistake::KeepsCursor.is_made().then(|| self.main_positions());
+        let before = SharedMistake::KeepsCursor.is_made().then(|| self.main_positions());
         self.compare_whole();
         for (id, mut standing) in before.into_iter().flatten() {
             standing.cursor.subscription = self.subscribed.digest();

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use skerry_channel::envelope::{AnswerAdditions, INQUIRED_MAX, Inquiry, RequestAdditions};
+use skerry_channel::call::SyncCall;
+use skerry_channel::envelope::{AnswerAdditions, INQUIRED_MAX, Inquiry};
 use skerry_model::request::Address;
 
 use super::{Error, Exchange};
@@ -53,6 +54,6 @@ impl Exchange {
         if !self.core.has_envelopes() {
             return Ok(AnswerAdditions::default());
         }
-        self.ask_beside_feed(RequestAdditions { inquiry: Some(Arc::new(inquiry)), ..RequestAdditions::default() }).await
+        self.ask_beside_feed(|replica| SyncCall::Inquire { replica, inquiry: Arc::new(inquiry) }).await
     }
 }

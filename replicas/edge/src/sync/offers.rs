@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use skerry_channel::envelope::{AnswerAdditions, Envelope, RequestAdditions};
-use skerry_channel::message::{Answer, Pull, Request};
+use skerry_channel::call::SyncCall;
+use skerry_channel::envelope::AnswerAdditions;
+use skerry_channel::message::Answer;
 use skerry_channel::refused::WorkReport;
-use skerry_channel::subscription::Subscription;
-use skerry_model::CatalogVersion;
+use skerry_model::Origin;
 
 use super::{Error, Exchange};
 use crate::core_client;
@@ -50,36 +50,22 @@ impl Exchange {
         if count == 0 {
             return Ok(0);
         }
-        let with = RequestAdditions { work: Some(Arc::clone(&report)), ..RequestAdditions::default() };
-        let fates = self.ask_beside_feed(with).await?.fates;
+        let fates =
+            self.ask_beside_feed(|replica| SyncCall::Offer { replica, report: Arc::clone(&report) }).await?.fates;
         self.owner.run(move |replica| replica.take_fates(&report, &fates)).await?;
         Ok(count)
     }
 
-    /// Sends the additions of an empty pull.
-    pub(super) async fn ask_beside_feed(&self, with: RequestAdditions) -> Result<AnswerAdditions, Error> {
-        let pull = Pull {
-            replica: self.owner.run(|replica| Ok(replica.hello().replica)).await?,
-            subscription: Subscription::All,
-            catalog: CatalogVersion::default(),
-            cursors: Vec::new(),
-            manifests: Vec::new(),
-            wait_ms: 0,
-            bytes: None,
-            takes_saved: false,
-            takes_patches: false,
-            takes_echoes: false,
-            takes_compact: false,
-            report: None,
-        };
-        match self
-            .core
-            .exchange_envelope(Envelope { message: Request::Pull(pull), with }, std::time::Duration::ZERO)
-            .await?
-        {
-            Envelope { message: Answer::Pulled(_), with } => Ok(with),
-            Envelope { message: Answer::Refused(refusal), .. } => Err(Error::Refused(refusal)),
-            _ => Err(Error::OutOfPlace { question: "report" }),
-        }
+    /// Sends an offer or an inquiry under the name of this edge.
+    pub(super) async fn ask_beside_feed(
+        &self,
+        call: impl FnOnce(Origin) -> SyncCall,
+    ) -> Result<AnswerAdditions, Error> {
+        let call = call(self.owner.run(|replica| Ok(replica.hello().replica)).await?);
+        let response = self.core.exchange_envelope(call, std::time::Duration::ZERO).await?;
+        response.into_additions().map_err(|other| match *other {
+            Answer::Refused(refusal) => Error::Refused(refusal),
+            _ => Error::OutOfPlace { question: "report" },
+        })
     }
 }

@@ -8,7 +8,7 @@ use skerry_api::tasks::{Instant, sleep, timeout};
 use skerry_channel::envelope::{AnswerAdditions, Envelope, RequestAdditions, Wholeness};
 use skerry_channel::limits::PUSH_CHANGES_MAX;
 use skerry_channel::message::{Answer, Batch, Pull, Pulled, Report, Request};
-use skerry_channel::mistake::FurtherMistake;
+use skerry_channel::mistake::SharedMistake;
 use skerry_channel::pull::{Cursor, cursors_after, feed_ends};
 use skerry_model::ShardId;
 
@@ -133,7 +133,8 @@ impl Exchange {
         let message = Request::Pull(Pull { bytes: Some(0), report: Some(self.counts_report()), ..pull });
         let with = RequestAdditions { app: self.app.as_deref().map(str::to_owned), ..with };
         let answer =
-            timeout(limits::CONNECT_TIMEOUT, node.exchange_envelope(Envelope { message, with }, Duration::ZERO)).await;
+            timeout(limits::CONNECT_TIMEOUT, node.exchange_envelope(Envelope { message, with }.into(), Duration::ZERO))
+                .await;
         let Ok(Ok(Envelope { message: Answer::Pulled(pulled), .. })) = answer else { return Ok(false) };
         Ok(Some(pulled.timeline) == timeline && !pulled.went_back)
     }
@@ -173,7 +174,7 @@ impl Exchange {
         with.compare_beyond = u32::try_from(backlog).ok().filter(|_| may_compare);
         let app = self.app.as_deref().filter(|_| self.core.has_envelopes()).map(str::to_owned);
         let request = Envelope { message: Request::Pull(pull.clone()), with: RequestAdditions { app, ..with.clone() } };
-        let answer = self.core.exchange_envelope(request, waiting).await;
+        let answer = self.core.exchange_envelope(request.into(), waiting).await;
         let Envelope { message, with } = answer.inspect_err(|_| self.line.down.slow_down(pace))?;
         self.activity.delay.send_if_modified(|delay| std::mem::replace(delay, with.delay.clone()) != with.delay);
         if *self.activity.moved.lock() != with.moved {
@@ -225,7 +226,7 @@ impl Exchange {
         let taken = taking.await?;
         // Only once after an absence. Otherwise a busy core would make this edge compare for ever.
         if question.with.compare_beyond.is_some() {
-            self.activity.has_returned.store(FurtherMistake::AlwaysCompares.is_made(), Ordering::Relaxed);
+            self.activity.has_returned.store(SharedMistake::AlwaysCompares.is_made(), Ordering::Relaxed);
         }
         // The documents would hide the lost changes. Only a push notices the loss once the core's log has passed the cursor.
         let Some((is_ours, missing)) = taken else {

@@ -8,8 +8,9 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, pending};
 use futures::{SinkExt as _, StreamExt as _};
 use skerry_host::consensus::identity::Identities;
+use skerry_host::consensus::network::call::PeerCall;
 use skerry_host::consensus::network::hello::{Founding, Hello, HttpRoutes, PROTOCOL, Purpose, Welcome};
-use skerry_host::consensus::network::message::{Lane, Request, RequestEnvelope, Response};
+use skerry_host::consensus::network::message::{Lane, Request, Response};
 use skerry_host::consensus::network::peers::{Caller, Peers};
 use skerry_host::consensus::network::refusals::{Refusal, Refusals};
 use skerry_host::consensus::network::server::{Handler, serve};
@@ -35,7 +36,7 @@ const SHARD: ShardId = ShardId::new(1);
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The frame that a node sends for the first call on a connection.
-pub(super) fn sent(request: RequestEnvelope) -> Vec<u8> {
+pub(super) fn sent(request: PeerCall) -> Vec<u8> {
     run(async {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let peers = peers();
@@ -49,13 +50,13 @@ pub(super) fn sent(request: RequestEnvelope) -> Vec<u8> {
         tokio::select! {
             biased;
             frame = read => frame,
-            ended = peers.call_envelope(CALLED, Lane::Bulk, SHARD, request, PATIENCE) => panic!("{ended:?}"),
+            ended = peers.ask(CALLED, Lane::Bulk, SHARD, request, PATIENCE) => panic!("{ended:?}"),
         }
     })
 }
 
 /// The request that a node's server reads from a frame.
-pub(super) fn received(frame: &[u8]) -> RequestEnvelope {
+pub(super) fn received(frame: &[u8]) -> PeerCall {
     run(async {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -111,7 +112,7 @@ fn hello() -> Hello {
 
 /// A node that welcomes every caller, and passes each call on without a response.
 struct Recorder {
-    calls: mpsc::UnboundedSender<(ShardId, RequestEnvelope)>,
+    calls: mpsc::UnboundedSender<(ShardId, PeerCall)>,
     runs: Arc<PeerRuns>,
     refusals: Refusals,
 }
@@ -146,10 +147,10 @@ impl Handler for Recorder {
     }
 
     fn call(&self, shard: ShardId, request: Request) -> BoxFuture<'_, Response> {
-        self.call_envelope(shard, request.into())
+        self.answer_call(shard, request.into())
     }
 
-    fn call_envelope(&self, shard: ShardId, request: RequestEnvelope) -> BoxFuture<'_, Response> {
+    fn answer_call(&self, shard: ShardId, request: PeerCall) -> BoxFuture<'_, Response> {
         self.calls.send((shard, request)).unwrap();
         Box::pin(pending())
     }

@@ -2,17 +2,18 @@
 
 use bytes::Bytes;
 use skerry_host::shard::ancestry::Ancestry;
+use skerry_host::shard::catalog::change::{CatalogChange, SettingStep};
 use skerry_host::shard::catalog::expiry::Expiry;
 use skerry_host::shard::claims::Claims;
-use skerry_host::shard::envelope::{EffectEnvelope, FurtherEffect, FurtherStep, StepEnvelope};
 use skerry_host::shard::format::Format;
 use skerry_host::shard::keys::attachment::{FileChange, FileState, StoredFile, Upload};
 use skerry_host::shard::keys::erasure::{Erasure, ErasureScope};
 use skerry_host::shard::keys::head::StoredSize;
 use skerry_host::shard::keys::refused::ListedWork;
 use skerry_host::shard::keys::version::{StoredView, Version};
+use skerry_host::shard::log_effect::{LogEffect, LogRecord, RepeatableEffect};
 use skerry_host::shard::raft::Command;
-use skerry_host::shard::record::{DocumentEffect, Documents, Effect, LinkNote, Record, SharedVersion, VersionEffect};
+use skerry_host::shard::record::{DocumentEffect, Documents, Effect, LinkNote, SharedVersion, VersionEffect};
 use skerry_model::attachment::PartList;
 use skerry_model::policy::ConflictCount;
 use skerry_model::{CatalogVersion, CollectionName, Epoch, NodeId, Nonce, Scn, VersionId, cbor};
@@ -34,7 +35,7 @@ pub(super) fn cases() -> Vec<Case> {
         Case::cbor("row/version", &version_row()),
     ];
     for (name, step) in steps() {
-        cases.push(record(&format!("step/{name}"), StepEnvelope::from(step).into_effect(CATALOG)));
+        cases.push(record(&format!("step/{name}"), CatalogChange::from(step).into_effect(CATALOG)));
     }
     for (name, effect) in effects() {
         cases.push(record(&format!("effect/{name}"), effect.into()));
@@ -49,26 +50,26 @@ fn a_released_version_row_has_its_signature_and_the_marks_of_its_conflicts() {
     assert_eq!(version.user, Some(signature()));
 }
 
-fn record(name: &str, effect: EffectEnvelope) -> Case {
-    let bytes = Record::of_envelope(Format::SELECTORS, SCN, effect).encode().bytes().to_vec();
-    let recode = |bytes: &[u8]| Record::decode(&Command::new(bytes.to_vec())).unwrap().encode().bytes().to_vec();
+fn record(name: &str, effect: LogEffect) -> Case {
+    let bytes = LogRecord { format: Format::SELECTORS, proposed: SCN, effect }.encode().bytes().to_vec();
+    let recode = |bytes: &[u8]| LogRecord::decode(&Command::new(bytes.to_vec())).unwrap().encode().bytes().to_vec();
     Case { name: format!("log/{name}"), bytes, recode }
 }
 
-pub(super) fn steps() -> Vec<(&'static str, FurtherStep)> {
+pub(super) fn steps() -> Vec<(&'static str, SettingStep)> {
     let name: CollectionName = "orders".parse().unwrap();
     let expiry = Expiry { field: "closed_at".to_owned(), after_seconds: 86_400, timeline: TIMELINE };
     vec![
-        ("set-rule", FurtherStep::SetRule { name: name.clone(), plugin: Some("orders-rule".parse().unwrap()) }),
-        ("remove-rule", FurtherStep::SetRule { name: name.clone(), plugin: None }),
-        ("set-expiry", FurtherStep::SetExpiry { name: name.clone(), expiry: Some(expiry) }),
-        ("remove-expiry", FurtherStep::SetExpiry { name, expiry: None }),
-        ("set-file-store", FurtherStep::SetFileStore(file_store())),
+        ("set-rule", SettingStep::SetRule { name: name.clone(), plugin: Some("orders-rule".parse().unwrap()) }),
+        ("remove-rule", SettingStep::SetRule { name: name.clone(), plugin: None }),
+        ("set-expiry", SettingStep::SetExpiry { name: name.clone(), expiry: Some(expiry) }),
+        ("remove-expiry", SettingStep::SetExpiry { name, expiry: None }),
+        ("set-file-store", SettingStep::SetFileStore(file_store())),
     ]
 }
 
 /// All effects but the steps of the catalog.
-pub(super) fn effects() -> Vec<(&'static str, FurtherEffect)> {
+pub(super) fn effects() -> Vec<(&'static str, RepeatableEffect)> {
     let listed = ListedWork {
         id: WORK_ID,
         writer: "app:ann".to_owned(),
@@ -79,21 +80,31 @@ pub(super) fn effects() -> Vec<(&'static str, FurtherEffect)> {
         work: refused_work(),
     };
     let erasures = vec![erasure("1", ErasureScope::History), erasure("2", ErasureScope::Document)];
-    let file = |change| FurtherEffect::File(Box::new(change));
+    let file = |change| RepeatableEffect::File(Box::new(change));
     let beginning = StoredFile { objects: Vec::new(), revision: Scn::ZERO, ..stored_file(FileState::InUse) };
     let unnamed = stored_file(FileState::Unnamed { since: SCN, head: Some(VERSION) });
     vec![
-        ("list-work", FurtherEffect::ListWork(vec![listed])),
-        ("discard-work", FurtherEffect::DiscardWork(vec![WORK_ID, Nonce::from_bytes([9; 16])])),
-        ("hide-history", FurtherEffect::HideHistory(erasures)),
-        ("scrubbed", FurtherEffect::Scrubbed(NodeId::new(2), TIMELINE, VERSION)),
+        ("list-work", RepeatableEffect::ListWork(vec![listed])),
+        ("discard-work", RepeatableEffect::DiscardWork(vec![WORK_ID, Nonce::from_bytes([9; 16])])),
+        ("hide-history", RepeatableEffect::HideHistory(erasures)),
+        ("scrubbed", RepeatableEffect::Scrubbed { node: NodeId::new(2), timeline: TIMELINE, up_to: VERSION }),
         ("file-put-new", file(FileChange::Put(beginning))),
         ("file-put-unnamed", file(FileChange::Put(unnamed))),
         ("file-put-at-head", file(FileChange::PutAt(stored_file(FileState::Deleting), Some(VERSION)))),
         ("file-put-at-no-head", file(FileChange::PutAt(stored_file(FileState::Deleting), None))),
         ("file-remove", file(FileChange::Remove(stored_file(FileState::Deleting)))),
-        ("file-cursor-from", FurtherEffect::FileCursor(CLUSTER, true, Bytes::from_static(b"position"))),
-        ("file-cursor-for", FurtherEffect::FileCursor(CLUSTER, false, Bytes::from_static(b"position"))),
+        (
+            "file-cursor-from",
+            RepeatableEffect::FileCursor { cluster: CLUSTER, is_pull: true, position: Bytes::from_static(b"position") },
+        ),
+        (
+            "file-cursor-for",
+            RepeatableEffect::FileCursor {
+                cluster: CLUSTER,
+                is_pull: false,
+                position: Bytes::from_static(b"position"),
+            },
+        ),
     ]
 }
 

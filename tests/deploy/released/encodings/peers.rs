@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use skerry_channel::authority::{Authority, Scope};
 use skerry_channel::message::Report;
-use skerry_host::consensus::network::message::{Contact, Reply, Request, RequestAdditions, RequestEnvelope, Response};
+use skerry_host::consensus::network::call::{PeerCall, TransactionSender};
+use skerry_host::consensus::network::message::{Contact, Reply, Request, Response};
 use skerry_host::messages::transaction::{DocumentPlan, OpenRequest, Role, TransactionRequest, Visit};
-use skerry_host::shard::envelope::StepEnvelope;
 use skerry_host::shard::keys::erasure::ErasureScope;
 use skerry_host::sync::SyncService;
 use skerry_model::engine::Write;
@@ -34,17 +35,19 @@ fn released_contacts_name_their_applications() {
     assert_eq!(applications, [Some("till 2.1".to_owned()), Some(String::new()), None]);
 }
 
-fn call(name: &str, request: Request, with: RequestAdditions) -> Case {
-    let bytes = connection::sent(RequestEnvelope { request, with });
+fn call(name: &str, call: PeerCall) -> Case {
+    let bytes = connection::sent(call);
     let recode = |frame: &[u8]| connection::sent(connection::received(frame));
     Case { name: format!("peers/call/{name}"), bytes, recode }
 }
 
 fn writes() -> Vec<Case> {
-    let within = || RequestAdditions::within(Some(Arc::new(rights())));
+    let by_content = || Scope::ByContent(Arc::new(rights()));
+    let signed = || Authority::decode(Some(signature()), by_content());
     let delete = || WriteRequest::new(Write::Delete);
     let id = TransactionId { node: NodeId::new(2), nonce: Nonce::from_bytes([11; 16]) };
-    let open = Request::Open(signature().owner_name(), id, OpenRequest::Write(address("1"), delete()));
+    let request = OpenRequest::Write(address("1"), delete());
+    let open = PeerCall::Open { owner: signature().owner_name(), authority: signed(), id, request };
     let plan = DocumentPlan { writes: vec![delete()], user: Some(signature()), ..DocumentPlan::new(address("1")) };
     let visit = Visit {
         documents: Arc::new([plan]),
@@ -53,40 +56,37 @@ fn writes() -> Vec<Case> {
         locks: None,
         read_bytes_left: 4_096,
     };
-    let visit = Request::Transaction(TransactionRequest::Visit(Arc::new(visit)));
+    let request = TransactionRequest::Visit(Arc::new(visit));
+    let visit = |scope, consumes| PeerCall::Transaction {
+        sender: TransactionSender { scope, consumes },
+        request: request.clone(),
+    };
+    let write = |authority| PeerCall::Write { authority, at: address("1"), request: delete() };
     vec![
-        call("write/rights", Request::Write(address("1"), delete()), within()),
-        call("write/signature-and-rights", Request::WriteAs(signature(), address("1"), delete()), within()),
-        call("open/writer-and-rights", open, RequestAdditions { writer: Some(signature()), ..within() }),
-        call("visit/rights", visit.clone(), within()),
-        call(
-            "visit/consumes",
-            visit.clone(),
-            RequestAdditions { consumes: Some(WORK_ID), ..RequestAdditions::default() },
-        ),
-        call("visit/consumes-and-rights", visit, RequestAdditions { consumes: Some(WORK_ID), ..within() }),
+        call("write/rights", write(Authority::UnsignedClient { user: None, scope: by_content() })),
+        call("write/signature-and-rights", write(signed())),
+        call("open/writer-and-rights", open),
+        call("visit/rights", visit(by_content(), None)),
+        call("visit/consumes", visit(Scope::KeyChecked, Some(WORK_ID))),
+        call("visit/consumes-and-rights", visit(by_content(), Some(WORK_ID))),
     ]
 }
 
 fn work_of_leaders() -> Vec<Case> {
-    let none = RequestAdditions::default;
-    let erase = |scope| RequestAdditions { erase: Some((scope, vec![document("1"), document("2")])), ..none() };
+    let erase = |scope| PeerCall::Erase { scope, documents: vec![document("1"), document("2")] };
     let mut cases = vec![
-        call("no-additions", Request::ReadIndex, none()),
-        call("erase/document", Request::ReadIndex, erase(ErasureScope::Document)),
-        call("erase/history", Request::ReadIndex, erase(ErasureScope::History)),
-        call("store", Request::ReadIndex, RequestAdditions { store: Some(Box::new(file_store())), ..none() }),
+        call("no-additions", Request::ReadIndex.into()),
+        call("erase/document", erase(ErasureScope::Document)),
+        call("erase/history", erase(ErasureScope::History)),
+        call("store", PeerCall::ProbeStore(Box::new(file_store()))),
     ];
     for (name, effect) in log::effects() {
-        let with = RequestAdditions { effect: Some(effect), ..none() };
-        cases.push(call(&format!("effect/{name}"), Request::ReadIndex, with));
+        cases.push(call(&format!("effect/{name}"), PeerCall::Log(effect)));
     }
-    for (name, further) in log::steps() {
-        let envelope = StepEnvelope::from(further);
-        let with = RequestAdditions { step: envelope.with, ..none() };
-        cases.push(call(&format!("step/{name}"), Request::Catalog(envelope.step.clone()), with.clone()));
-        let conditional = Request::CatalogIf(envelope.step, Box::default());
-        cases.push(call(&format!("step-if/{name}"), conditional, with));
+    for (name, step) in log::steps() {
+        let change = |conditions| PeerCall::ChangeCatalog { change: step.clone().into(), conditions };
+        cases.push(call(&format!("step/{name}"), change(None)));
+        cases.push(call(&format!("step-if/{name}"), change(Some(Box::default()))));
     }
     cases
 }
@@ -98,10 +98,10 @@ fn replies() -> Vec<Case> {
     let contacts = [("till", "0.4.0\u{1f}till 2.1"), ("unnamed", "0.4.0\u{1f}"), ("protocol-2", "0.4.0")];
     let contacts = contacts.map(|(edge, version)| (edge.parse().unwrap(), contact(version)));
     vec![
-        reply("effect-or-erase", Response::Token(Box::new(Ok(41)))),
-        reply("effect-or-erase-refused", Response::Token(Box::new(Err(refused())))),
-        reply("store", Response::Audited(Box::new(Ok(())))),
-        reply("store-refused", Response::Audited(Box::new(Err(refused())))),
+        reply("effect-or-erase", Response::logged(Ok(41))),
+        reply("effect-or-erase-refused", Response::logged(Err(refused()))),
+        reply("store", Response::probed(Ok(()))),
+        reply("store-refused", Response::probed(Err(refused()))),
         reply("step", Response::Catalog(Box::new(Ok(CatalogVersion::new(8))))),
         reply("write-to-erased", Response::Written(Box::new(Err(Problem::erased())))),
         reply("contacts", Response::Contacts(contacts.into())),

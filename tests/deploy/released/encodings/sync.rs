@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use skerry_channel::call::SyncCall;
 use skerry_channel::change::Original;
 use skerry_channel::envelope::{
     AnswerAdditions, AnswerEnvelope, Inquiry, RequestAdditions, RequestEnvelope, Rule, Rules, Wholeness,
@@ -26,7 +27,7 @@ pub(super) fn cases() -> Vec<Case> {
 }
 
 fn request(name: &str, pull: Pull, with: RequestAdditions) -> Case {
-    Case::cbor(format!("sync/{name}"), &RequestEnvelope { message: Request::Pull(pull), with })
+    Case::cbor(format!("sync/{name}"), &SyncCall::Base(RequestEnvelope { message: Request::Pull(pull), with }))
 }
 
 fn answer(name: &str, message: Answer, with: AnswerAdditions) -> Case {
@@ -42,8 +43,6 @@ fn pulls() -> Vec<Case> {
         selection: Some(Arc::new(selection)),
         compare_beyond: Some(500),
         rights: Some(rights().digest()),
-        work: None,
-        inquiry: None,
         app: Some("till 2.1".to_owned()),
     };
     let none = RequestAdditions::default;
@@ -69,12 +68,15 @@ fn empty_pulls() -> Vec<Case> {
         discarded: vec![ticket(3)],
     };
     let inquiry = Inquiry { stranded: vec![address("1")], stubs: vec![(address("2"), VERSION)] };
-    // No catalog is newer than this one. The core gives it to the pull of a sender who may read nothing.
+    // No catalog is newer than this one.
     let without_catalog = Pull { catalog: CatalogVersion::new(u64::MAX), ..empty_pull() };
     let none = RequestAdditions::default;
     vec![
-        request("empty-pull/work", empty_pull(), RequestAdditions { work: Some(Arc::new(work)), ..none() }),
-        request("empty-pull/inquiry", empty_pull(), RequestAdditions { inquiry: Some(Arc::new(inquiry)), ..none() }),
+        Case::cbor("sync/empty-pull/work", &SyncCall::Offer { replica: empty_pull().replica, report: Arc::new(work) }),
+        Case::cbor(
+            "sync/empty-pull/inquiry",
+            &SyncCall::Inquire { replica: empty_pull().replica, inquiry: Arc::new(inquiry) },
+        ),
         request("empty-pull/highest-catalog", without_catalog, none()),
     ]
 }

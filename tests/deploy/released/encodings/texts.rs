@@ -1,6 +1,7 @@
 //! Additions inside a released text or number: signatures, counts of conflicts, and the sentences on which other programs match.
 
-use skerry_api::attachments::{NEEDS_CORE, damaged, is_damaged};
+use skerry_api::attachments::{damaged, is_damaged};
+use skerry_channel::authority::Signature;
 use skerry_channel::envelope::{MOVE_WAITS, RIGHTS_CHANGED};
 use skerry_channel::message::Refusal;
 use skerry_channel::push::verdicts::CHECK_BEFORE_RETRY;
@@ -10,9 +11,9 @@ use skerry_channel::user::User;
 use skerry_host::consensus::network::hello::refusal_of_removed;
 use skerry_host::node::members::answer_of_removed;
 use skerry_model::NodeId;
+use skerry_model::compat::reason::{NEEDS_CORE, RULE_FAILED};
 use skerry_model::policy::ConflictCount;
 use skerry_model::problem::Problem;
-use skerry_model::rule::RULE_FAILED;
 use skerry_model::violation::Violation;
 
 use super::values::signature;
@@ -23,8 +24,8 @@ pub(super) fn cases() -> Vec<Case> {
     vec![
         Case::cbor("user/plain", &User::new(&"app".parse().unwrap(), "ann")),
         Case::cbor("user/signature", &signature()),
-        Case::cbor("user/signature-without-roles", &User::signature("token backend", &Rights::none())),
-        Case::cbor("user/operator", &User::operator()),
+        Case::cbor("user/signature-without-roles", Signature::new("token backend", &Rights::none()).encoded()),
+        Case::cbor("user/operator", Signature::operator().encoded()),
         Case::cbor("conflicts/none", &ConflictCount::new(0, false)),
         Case::cbor("conflicts/waiting", &ConflictCount::new(3, true)),
         Case::cbor("conflicts/decided", &ConflictCount::new(3, false)),
@@ -57,7 +58,10 @@ fn released_signatures_have_their_names_and_roles() {
     fn check(case: &str, name: &str, roles: Option<&[&str]>) {
         let user: User = decoded(case);
         assert_eq!(user.as_str(), name);
-        assert_eq!(user.roles(), roles.map(|roles| roles.iter().map(|&role| role.to_owned()).collect()));
+        assert_eq!(
+            Signature::decode(&user).map(|signature| signature.roles()),
+            roles.map(|roles| roles.iter().map(|&role| role.to_owned()).collect())
+        );
     }
     check("user/plain", "app:ann", None);
     check("user/signature", "app:ann", Some(&["driver", "night shift"]));

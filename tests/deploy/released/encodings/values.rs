@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use serde_bytes::ByteArray;
+use skerry_channel::authority::Signature;
 use skerry_channel::message::Refusal;
 use skerry_channel::refused::{Base, Edit, RefusedWork, RefusedWrite};
 use skerry_channel::rights::Rights;
@@ -41,7 +42,7 @@ pub(super) fn rights() -> Rights {
 }
 
 pub(super) fn signature() -> User {
-    User::signature("app:ann", &rights())
+    Signature::new("app:ann", &rights()).encoded().clone()
 }
 
 pub(super) fn file_store() -> FileStore {

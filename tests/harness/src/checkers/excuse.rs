@@ -58,8 +58,6 @@ excuses! {
     FileOutlivedWindows: Manual("operate/attachment-store.md", "After it has lost its name, it stays until"),
 
     TornWithoutReport: Bug("`recover` keeps a part of a transaction, and does not report it"),
-    StaleFileRead: Bug("an upload invalidates no read lease, so another node calls the file pending"),
-    StaleWorkList: Bug("a decision about refused work invalidates no read lease, so another node still lists the work"),
     RepeatIsNotMarked: Bug("a stored response lacks `Idempotent-Replayed` if a leader fails during the repeated request"),
     RestoreForgetsExpiry: Bug("a deleted collection is restored without its expiry"),
     RepeatedRestoreForgetsSettings: Bug("an interrupted restore of a deleted collection continues without its rule, schema and indexes"),
@@ -165,11 +163,11 @@ mod tests {
 
     #[test]
     fn only_a_withdrawn_excuse_fails_its_world() {
-        let findings = Findings::without([Excuse::StaleFileRead].into());
+        let findings = Findings::without([Excuse::CopiedNameStaysPending].into());
         (0..2).for_each(|_| findings.excuse(Excuse::LostWithCore, "write 1", "no node has it"));
         assert_eq!(findings.check(), Ok(()));
         assert_eq!(findings.counts(), [(Excuse::LostWithCore, 1)].into());
-        findings.excuse(Excuse::StaleFileRead, "file 2", "it is pending");
-        assert!(findings.check().unwrap_err().contains("StaleFileRead: file 2: it is pending"));
+        findings.excuse(Excuse::CopiedNameStaysPending, "file 2", "it is pending");
+        assert!(findings.check().unwrap_err().contains("CopiedNameStaysPending: file 2: it is pending"));
     }
 }

@@ -14,7 +14,7 @@ use skerry_model::plugin::PluginCalls;
 use skerry_model::problem::Problem;
 use skerry_model::request::{Address, Conditions, WriteRequest, Written};
 use skerry_model::transaction::TransactionId;
-use skerry_model::{CatalogVersion, NodeId, Nonce, Origin, PluginDigest, PluginName, Scn, ShardId, TokenName};
+use skerry_model::{CatalogVersion, NodeId, Origin, PluginDigest, PluginName, Scn, ShardId, TokenName};
 
 use super::raft::{
     AppendRejection, AppendRequest, HeartbeatResponse, TransferRejection, TransferRequest, VoteRequest, VoteResponse,
@@ -29,13 +29,9 @@ use crate::messages::link::{LinkReply, LinkRequest};
 use crate::messages::plugin::Deployment;
 use crate::messages::sync::{Contact, JointPart, PartReply, PartStep};
 use crate::messages::transaction::{OpenReply, OpenRequest, TransactionReply, TransactionRequest};
-use crate::shard::DocumentId;
 use crate::shard::catalog::CatalogStep;
-use crate::shard::catalog::attachments::FileStore;
-use crate::shard::envelope::{FurtherEffect, FurtherStep};
 use crate::shard::keys::archived::ArchivedLog;
 use crate::shard::keys::audit::AuditEntry;
-use crate::shard::keys::erasure::ErasureScope;
 use crate::shard::keys::token::StoredToken;
 use crate::shard::raft::{LogId, NodeAddress};
 
@@ -50,67 +46,6 @@ pub struct Call {
     pub request: Request,
 }
 
-/// A request with all that format 16 has added to it.
-#[doc(hidden)]
-#[derive(Debug)]
-pub struct RequestEnvelope {
-    pub request: Request,
-    pub with: RequestAdditions,
-}
-
-#[doc(hidden)]
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct RequestAdditions {
-    /// For a write or a transaction: the rights of its sender, if they depend on the content of documents.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rights: Option<Arc<Rights>>,
-    /// For a request in an open transaction: the signature of its sender.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub writer: Option<User>,
-    /// For a step of the catalog.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub step: Option<FurtherStep>,
-    /// For the visit of a transaction: the refused work that it applies.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub consumes: Option<Nonce>,
-    /// For [`Request::ReadIndex`]: the leader logs this, which may be repeated. It answers like [`Request::Token`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub effect: Option<FurtherEffect>,
-    /// For [`Request::ReadIndex`]: the leader erases these documents. It answers like [`Request::Token`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub erase: Option<(ErasureScope, Vec<DocumentId>)>,
-    /// For [`Request::ReadIndex`]: any node opens this store. It answers like [`Request::Audit`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub store: Option<Box<FileStore>>,
-}
-
-impl RequestAdditions {
-    #[must_use]
-    pub fn within(rights: Option<Arc<Rights>>) -> Self {
-        Self { rights, ..Self::default() }
-    }
-
-    pub(super) fn are_none(&self) -> bool {
-        *self == Self::default()
-    }
-}
-
-impl From<Request> for RequestEnvelope {
-    fn from(request: Request) -> Self {
-        Self { request, with: RequestAdditions::default() }
-    }
-}
-
-/// Without additions, it has the bytes of a [`Call`].
-#[derive(Serialize, Deserialize)]
-pub(super) struct CallEnvelope {
-    pub(super) id: u64,
-    pub(super) shard: ShardId,
-    pub(super) request: Request,
-    #[serde(default, skip_serializing_if = "RequestAdditions::are_none")]
-    pub(super) with: RequestAdditions,
-}
-
 /// The answer to a [`Call`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Reply {
@@ -119,19 +54,7 @@ pub struct Reply {
     pub response: Response,
 }
 
-// These functions are not generic, async or inlined, so only this crate compiles the codecs of all requests and responses.
-impl CallEnvelope {
-    #[inline(never)]
-    pub(super) fn encode(&self) -> Bytes {
-        wire::encode(self)
-    }
-
-    #[inline(never)]
-    pub(super) fn decode(frame: &[u8]) -> io::Result<Self> {
-        wire::decode(frame)
-    }
-}
-
+// These functions are not generic, async or inlined, so only this crate compiles the codecs of all responses.
 impl Reply {
     #[inline(never)]
     pub(super) fn encode(&self) -> Bytes {
@@ -227,16 +150,7 @@ impl Request {
     /// Whether a request for a leader may be sent again if it got no answer.
     #[must_use]
     pub const fn may_be_repeated(&self) -> bool {
-        match self {
-            Self::Link(LinkRequest::MergePart { .. }) => false,
-            Self::ReadIndex
-            | Self::PassScn(_)
-            | Self::Archive(_)
-            | Self::Link(_)
-            | Self::JointPart(_, PartStep::Survey) => true,
-            Self::Transaction(request) => request.may_be_repeated(),
-            _ => false,
-        }
+        self.traits().may_be_repeated
     }
 
     /// The Raft term of the request. A receiver with a lower term adopts it. `None` if the request has no term.
@@ -322,16 +236,4 @@ pub struct HealthReport {
     /// Whether it copies its shards anew.
     #[serde(default)]
     pub is_recopying: bool,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn without_additions_an_envelope_has_the_bytes_of_its_call() {
-        let (id, shard) = (7, ShardId::new(1));
-        let envelope = CallEnvelope { id, shard, request: Request::Health, with: RequestAdditions::default() };
-        assert_eq!(envelope.encode(), wire::encode(&Call { id, shard, request: Request::Health }));
-    }
 }

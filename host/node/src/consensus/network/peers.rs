@@ -13,8 +13,10 @@ use skerry_model::{NodeId, Nonce, ShardId};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, interval, timeout, timeout_at};
 
-use super::hello::{Founding, Hello, HttpRoutes, NO_NODE, PROTOCOL, Purpose, Welcome, prove, refusal_of_removed};
-use super::message::{CallEnvelope, Lane, Reply, Request, RequestEnvelope, Response};
+use super::call::PeerCall;
+use super::compat::{CallFrame, is_refusal_of_removed};
+use super::hello::{Founding, Hello, HttpRoutes, NO_NODE, PROTOCOL, Purpose, Welcome, prove};
+use super::message::{Lane, Reply, Request, Response};
 use super::wire::{self, Outbox};
 use crate::consensus::divergence::Histories;
 use crate::consensus::limits::{
@@ -189,7 +191,6 @@ impl Peers {
     /// Whether one of these peers has refused this node as removed, and none of them is connected.
     #[must_use]
     pub fn refuse_as_removed(&self, peers: &[NodeId]) -> bool {
-        let refusal = refusal_of_removed(self.caller.node);
         let lines: Vec<_> = self
             .lines
             .lock()
@@ -198,7 +199,9 @@ impl Peers {
             .map(|(_, line)| Arc::clone(line))
             .collect();
         lines.iter().all(|line| line.open().is_none())
-            && lines.iter().any(|line| line.refused.lock().as_ref() == Some(&refusal))
+            && lines.iter().any(|line| {
+                line.refused.lock().as_deref().is_some_and(|refusal| is_refusal_of_removed(refusal, self.caller.node))
+            })
     }
 
     /// Connects to a peer unless there is a connection already. The peer has then stored the id of this node's data
@@ -254,24 +257,24 @@ impl Peers {
         request: Request,
         limit: Duration,
     ) -> Result<Response, Error> {
-        self.call_envelope(node, lane, shard, request.into(), limit).await
+        self.ask(node, lane, shard, request.into(), limit).await
     }
 
-    /// Like [`Self::call`], with the additions of the request.
+    /// Sends a call and waits for the answer.
     ///
     /// # Errors
-    /// The same.
+    /// The kind of [`Error`] tells whether the call may have been carried out.
     #[doc(hidden)]
-    pub async fn call_envelope(
+    pub async fn ask(
         &self,
         node: NodeId,
         lane: Lane,
         shard: ShardId,
-        request: RequestEnvelope,
+        call: PeerCall,
         limit: Duration,
     ) -> Result<Response, Error> {
         let deadline = Instant::now() + limit;
-        let pending = match timeout_at(deadline, self.send_envelope(node, lane, shard, request)).await {
+        let pending = match timeout_at(deadline, self.send_call(node, lane, shard, call)).await {
             Ok(sent) => sent?,
             Err(_elapsed) => return Err(self.unreachable(node, "it took too long".to_owned())),
         };
@@ -289,22 +292,16 @@ impl Peers {
         shard: ShardId,
         request: Request,
     ) -> Result<PendingReply, Error> {
-        self.send_envelope(node, lane, shard, request.into()).await
+        self.send_call(node, lane, shard, request.into()).await
     }
 
-    async fn send_envelope(
-        &self,
-        node: NodeId,
-        lane: Lane,
-        shard: ShardId,
-        RequestEnvelope { request, with }: RequestEnvelope,
-    ) -> Result<PendingReply, Error> {
+    async fn send_call(&self, node: NodeId, lane: Lane, shard: ShardId, call: PeerCall) -> Result<PendingReply, Error> {
         let connection = self.connection(node, lane).await?;
         let id = connection.waiting.next.fetch_add(1, Ordering::Relaxed);
         let (sender, reply) = oneshot::channel();
         connection.waiting.replies.lock().insert(id, sender);
         let pending = PendingReply { node, reply, waiting: Arc::clone(&connection.waiting), id };
-        let frame = CallEnvelope { id, shard, request, with }.encode();
+        let frame = CallFrame::new(id, shard, call).encode();
         // Only this request fails. If it were sent, the peer would close the connection, and all other requests would
         // fail too.
         if frame.len() > NODE_FRAME_BYTES_MAX {

@@ -15,8 +15,10 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::call::PeerCall;
+use super::compat::CallFrame;
 use super::hello::{Hello, HttpRoutes, Purpose, Welcome};
-use super::message::{CallEnvelope, Lane, Reply, Request, RequestEnvelope, Response};
+use super::message::{Lane, Reply, Request, Response};
 use super::refusals::{Reason, Refusal, Refusals};
 use super::wire::{self, Outbox};
 use crate::consensus::divergence::{Histories, Tip};
@@ -58,16 +60,12 @@ pub trait Handler: Send + Sync + 'static {
     /// Answers a request other than an append.
     fn call(&self, shard: ShardId, request: Request) -> BoxFuture<'_, Response>;
 
-    /// Like [`Self::call`], with the additions of the request.
+    /// Answers a call other than an append.
     #[doc(hidden)]
-    fn call_envelope(
-        &self,
-        shard: ShardId,
-        RequestEnvelope { request, with }: RequestEnvelope,
-    ) -> BoxFuture<'_, Response> {
-        match with.are_none() {
-            true => self.call(shard, request),
-            false => {
+    fn answer_call(&self, shard: ShardId, call: PeerCall) -> BoxFuture<'_, Response> {
+        match call.into_released() {
+            Some(request) => self.call(shard, request),
+            None => {
                 Box::pin(async { Response::Failed("this node does not know the additions of format 16".to_owned()) })
             }
         }
@@ -247,21 +245,24 @@ async fn take_requests(
             }
             None => reading.await?,
         };
-        let CallEnvelope { id, shard, request, with } = CallEnvelope::decode(&frame)?;
+        let decoded = CallFrame::decode(&frame)?;
+        let CallFrame { id, shard, ref request, .. } = decoded;
         if let Some(term) = request.term()
             && !handler.may_be_in(shard, term)
         {
             let detail = format!("term {term} of shard {shard} is too high: no election can have reached it");
             return Err(io::Error::new(io::ErrorKind::InvalidData, detail));
         }
-        if !admit(shard, &request) {
+        if !admit(shard, request) {
             return Err(io::Error::other("the peer has committed other entries than this node"));
         }
-        match request {
-            _ if request.term().is_some() && stopped.is_cancelled() => {
-                reply(&replies, id, Response::Failed("this node is stopping".to_owned())).await;
-            }
-            Request::Append(entries) => {
+        if request.term().is_some() && stopped.is_cancelled() {
+            reply(&replies, id, Response::Failed("this node is stopping".to_owned())).await;
+            continue;
+        }
+        match decoded.into_call() {
+            Err(reason) => reply(&replies, id, Response::Failed(reason)).await,
+            Ok(PeerCall::Base(Request::Append(entries))) => {
                 let Some(raft) = handler.raft(shard) else {
                     reply(&replies, id, Response::Failed(format!("this node takes no entries of shard {shard}"))).await;
                     continue;
@@ -276,14 +277,14 @@ async fn take_requests(
                     return Err(io::Error::other(format!("shard {shard} has stopped")));
                 }
             }
-            request => {
+            Ok(call) => {
                 let bytes = frame.len().clamp(bytes_min, bytes_max);
                 let bytes = u32::try_from(bytes).expect("limits.rs keeps it small");
                 let room = Arc::clone(&room).acquire_many_owned(bytes).await.expect("it is never closed");
                 let (handler, replies) = (Arc::clone(&handler), replies.clone());
                 tokio::spawn(async move {
                     let _under_way = room;
-                    let response = handler.call_envelope(shard, RequestEnvelope { request, with }).await;
+                    let response = handler.answer_call(shard, call).await;
                     reply(&replies, id, response).await;
                 });
             }

@@ -10,9 +10,9 @@ use serde_json::json;
 use skerry_api::access::{Principal, Tenure};
 use skerry_api::cbor;
 use skerry_api::websocket::{Ended, WebSocket};
+use skerry_channel::authority::Authority;
 use skerry_channel::automerge::{DocumentMessage, Ephemeral, FromClient, FromCore, Metadata, PROTOCOL};
-use skerry_channel::rights::{Right, Rights};
-use skerry_channel::user::User;
+use skerry_channel::rights::Right;
 use skerry_model::VersionId;
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::engine;
@@ -38,9 +38,6 @@ const ENDED_EPOCH: &str = "ended-epoch";
 
 /// The `type` of the ephemeral message that tells an application of a refusal.
 const REFUSED: &str = "skerry:refused";
-
-/// The user of a client, and its rights if they depend on the document.
-type Writer = (Option<User>, Option<Arc<Rights>>);
 
 /// A document that the client has open.
 struct OpenDocument {
@@ -214,7 +211,7 @@ impl Connection {
         let needed = Right::to_write(shared.at.collection.clone(), &shared.at.key);
         let rights = &self.sender.rights;
         let may_write = match rights.include(&needed) || rights.may_select(&needed) {
-            true => Ok((Some(self.sender.signature()), self.sender.selectors())),
+            true => Ok(self.sender.authority()),
             false => Err(self.sender.lacks(&needed)),
         };
         match exchange((&self.hub.node, &self.hub.sync), (&shared, may_write), peer, said.data).await {
@@ -452,7 +449,7 @@ impl Connection {
 /// answer.
 async fn exchange(
     (node, sync): (&Node, &SyncService),
-    (shared, may_write): (&AutomergeDocument, Result<Writer, Problem>),
+    (shared, may_write): (&AutomergeDocument, Result<Authority, Problem>),
     mut peer: Peer,
     message: Vec<u8>,
 ) -> Result<(Option<VersionId>, Peer, Option<Vec<u8>>), Problem> {
@@ -468,8 +465,7 @@ async fn exchange(
         peer = awaiting;
         let sorted = sorted?;
         if !sorted.is_empty() {
-            let (user, rights) = may_write?;
-            sync.merge_shared_within(shared, sorted, user, rights).await?;
+            sync.merge_shared_within(shared, sorted, &may_write?).await?;
         }
     }
     let answered = sync.with_shared(shared, move |document| {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use skerry_channel::rights::Rights;
+use skerry_channel::authority::Scope;
 use skerry_model::document::View;
 use skerry_model::policy::EngineKind;
 use skerry_model::{CollectionId, CollectionName, DocumentKey, Origin, Scn, Timeline, VersionId};
@@ -33,7 +33,7 @@ pub(super) struct Reader {
     catalog: Arc<Catalog>,
     timeline: Timeline,
     filter: Filter,
-    rights: Option<Arc<Rights>>,
+    scope: Scope,
     /// The SCN up to which to read. The shard had all these versions before reading began.
     reached: Scn,
     /// When the collections were deleted that the catalog lacks.
@@ -55,14 +55,14 @@ impl Reader {
     pub(super) fn new(
         shard: &Shard,
         timeline: Timeline,
-        (filter, rights): (Filter, Option<Arc<Rights>>),
+        (filter, scope): (Filter, Scope),
         (after, cut): (VersionId, Option<Scn>),
         deleting: Option<DocumentId>,
     ) -> Self {
         let reached = cut.unwrap_or(shard.state.progress().resolved);
         let (rows, catalog) = (shard.state.store(), shard.state.catalog());
         let found = Found { lines: Vec::new(), bytes: 0, to: after, deleting };
-        Self { rows, catalog, timeline, filter, rights, reached, deleted_at: BTreeMap::new(), found }
+        Self { rows, catalog, timeline, filter, scope, reached, deleted_at: BTreeMap::new(), found }
     }
 
     /// Reads until the documents have this size together, or [`FEED_STEP`] versions, or up to the next deleted collection.
@@ -144,7 +144,7 @@ impl Reader {
     }
 
     fn may_read(&self, (name, id, key): Document<'_>, view: Option<&View>) -> bool {
-        self.rights.as_ref().is_none_or(|rights| {
+        self.scope.check_content(true, |rights| {
             let collection = self.catalog.collection_by_id(id);
             let engine = collection.map_or(EngineKind::Json, |(_, known)| self.catalog.engine(&known.policy));
             rights.to(name, key, engine).allow_read(view)

@@ -113,7 +113,7 @@ impl SyncService {
             Arc::new(JointPart {
                 push: Arc::new(push),
                 rights: Rights::clone(&sender.rights),
-                user: self.documents.signed(Some(sender.signature())),
+                user: self.documents.forwarded(sender.authority()).encoded_writer().cloned(),
                 refusals,
             })
         };

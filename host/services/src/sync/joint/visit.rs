@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use skerry_channel::authority::{Authority, Scope};
 use skerry_channel::change::Change;
 use skerry_channel::message::{Push, Verdict};
 use skerry_channel::push::joint::{Findings, RefusedChange};
@@ -13,7 +14,7 @@ use skerry_model::problem::{Outcome, Problem, ProblemKind};
 
 use crate::documents::write_path::WriteAttempt;
 use crate::env::executor::compute;
-use crate::evaluate::{ByDocument, Context, Judged, PushEvaluation, Sender, storage_problem};
+use crate::evaluate::{ByDocument, Context, Judged, PushEvaluation, storage_problem};
 use crate::messages::sync::{JointPart, PartReply, PartStep};
 use crate::messages::transaction::Role;
 use crate::node::Shard;
@@ -103,7 +104,8 @@ impl SyncService {
         let mut changes: Vec<_> = push.changes.iter().filter_map(|frame| Change::decode(frame).ok().map(Ok)).collect();
         self.drop_claims(&mut changes, push.secret.as_ref())?;
         let refused = Judged::refusing(changes, refusals);
-        Ok(DecodedBatch { groups: vec![ByDocument::new()], refused, operations: Vec::new(), sender: Sender::default() })
+        let authority = Authority::decode(user.clone(), Scope::of(&Arc::new(rights.clone())));
+        Ok(DecodedBatch { groups: vec![ByDocument::new()], refused, operations: Vec::new(), authority })
     }
 
     /// Findings are a read, so they wait for the read index.

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::shard::log_effect::Note;
 use skerry_channel::refused::WorkFate;
 use skerry_model::problem::Problem;
 use skerry_model::{CollectionId, DocumentKey, Epoch, Nonce, Ordinal, Origin, Scn, VersionId};
@@ -20,7 +21,7 @@ use crate::shard::keys::feed::Tie;
 use crate::shard::keys::intent::{self, StoredIntents};
 use crate::shard::keys::{self, refused, reissued, stranded, suspect};
 use crate::shard::limits::{ANSWERS_FORGOTTEN, KEY_ANSWER_BYTES};
-use crate::shard::mistake::{FurtherMistake, Mistake};
+use crate::shard::mistake::{Mistake, SharedMistake};
 use crate::shard::read::{self, StoredHead};
 use crate::shard::record::{Applied, LinkNote};
 use crate::shard::transaction::{Answer, Attempt, Commit, IntentId, Part, ReadVersion, RequestKey, ShardChange};
@@ -114,8 +115,11 @@ impl<'a> ChangeInstaller<'a> {
             return Ok(None);
         }
         // Two changes that consume one id share a document, so they are never in one record, and an intent keeps the other out.
-        for id in writes.notes.iter().filter_map(LinkNote::consumed) {
-            if refused::consumed(self.shard.rows, id)?.is_some() && !FurtherMistake::WorkCountsTwice.is_made() {
+        for note in &writes.notes {
+            if let Note::ConsumeWork(id) = note.decode()
+                && refused::consumed(self.shard.rows, id)?.is_some()
+                && !SharedMistake::WorkCountsTwice.is_made()
+            {
                 return Ok(None);
             }
         }
@@ -151,8 +155,11 @@ impl<'a> ChangeInstaller<'a> {
 
     fn install_note(&mut self, note: &LinkNote) -> Result<(), Error> {
         let batch = &mut self.application.batch;
+        let note = match note.decode() {
+            Note::Base(note) => note,
+            Note::ConsumeWork(id) => return Ok(refused::consume(batch, self.shard.rows, id, WorkFate::Applied)?),
+        };
         match note {
-            _ if let Some(id) = note.consumed() => refused::consume(batch, self.shard.rows, id, WorkFate::Applied)?,
             LinkNote::Piece => {}
             LinkNote::Announce(keys, problem) => keys.iter().try_for_each(|key| self.refuse(key, problem).map(drop))?,
             LinkNote::Key(key, answer) => {

@@ -1,11 +1,12 @@
 //! Applies the effects of links with other clusters, and of an operator's decisions about edges.
 
+use crate::shard::catalog::change::CatalogChange;
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::policy::EngineKind;
 use skerry_model::{Epoch, Origin, Scn};
 use skerry_store::{Batch, Direction, OrderedStore};
 
-use crate::shard::catalog::{Catalog, CatalogStep, EdgeCommand};
+use crate::shard::catalog::{Catalog, EdgeCommand};
 use crate::shard::keys::link::{self, LinkProgress, PullEffect};
 use crate::shard::keys::{self, automerge, edge_control, head, reapplied, watermark};
 use crate::shard::limits::INDEXED_HEADS_STEP;
@@ -32,10 +33,10 @@ pub(super) fn install_pull(batch: &mut Batch, rows: &dyn OrderedStore, effect: &
 
 /// If a step has made a collection part of another cluster's collection, notes that its documents need rows for their new
 /// Automerge ids. The old ids stay valid in this cluster.
-pub(super) fn note_new_ids(batch: &mut Batch, before: &Catalog, next: &Catalog, step: &CatalogStep) {
+pub(super) fn note_new_ids(batch: &mut Batch, before: &Catalog, next: &Catalog, change: &CatalogChange) {
     let collection = |catalog: &Catalog| {
         let json =
-            catalog.collection(step.collection()?).filter(|it| catalog.engine(&it.policy) == EngineKind::Json)?;
+            catalog.collection(change.collection()?).filter(|it| catalog.engine(&it.policy) == EngineKind::Json)?;
         Some((json.id, json.shared()?.birth))
     };
     if let (Some((id, old)), Some((_, new))) = (collection(before), collection(next))

@@ -2,16 +2,15 @@
 //! shared collection. It travels with the indexes, under a revision of its own.
 
 use serde::{Deserialize, Serialize};
+use skerry_channel::authority::Signature;
 use skerry_channel::envelope::{Rule, Rules};
 use skerry_channel::message::FIRST_PROFILE;
-use skerry_channel::user::User;
 use skerry_model::policy::{EngineKind, World};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{CollectionId, CollectionName, PluginDigest, PluginName};
 
 use super::shared::{Introduction, Member, Sharing};
 use super::{Catalog, Error};
-use crate::shard::envelope::{FurtherStep, StepEnvelope};
 use crate::shard::format::{Format, Release};
 
 /// Linked clusters take the greatest entry.
@@ -66,46 +65,23 @@ impl Catalog {
 
     /// The rules as an edge of this writer gets them. `None` if there are none.
     #[must_use]
-    pub fn rules_for_edge(&self, writer: impl FnOnce() -> User) -> Option<Rules> {
+    pub fn rules_for_edge(&self, writer: impl FnOnce() -> Signature) -> Option<Rules> {
         let rules = self.rules.keys().filter_map(|name| {
             let plugin = self.rule(name)?.clone();
             let digest = self.plugins.get(&plugin)?.active;
             let profile = self.profile(digest).unwrap_or(FIRST_PROFILE).to_owned();
             Some(Rule { collection: name.clone(), plugin, digest, profile })
         });
-        Some(rules.collect::<Vec<_>>()).filter(|all| !all.is_empty()).map(|all| Rules { writer: writer(), all })
+        Some(rules.collect::<Vec<_>>())
+            .filter(|all| !all.is_empty())
+            .map(|all| Rules { writer: writer().encoded().clone(), all })
     }
 
-    /// Like [`Self::check`], with the addition of the step.
-    ///
-    /// # Errors
-    /// Why the step is refused.
-    pub fn check_envelope(&self, StepEnvelope { step, with }: &StepEnvelope) -> Result<bool, Problem> {
-        match with {
-            Some(FurtherStep::SetRule { name, plugin }) => self.check_rule(name, plugin.as_ref()),
-            Some(FurtherStep::SetExpiry { name, expiry }) => self.check_expiry(name, expiry.as_ref()),
-            Some(FurtherStep::SetFileStore(store)) => self.check_file_store(store),
-            None => Ok(self.check(step)?),
+    pub(super) fn set_rule(&mut self, name: &CollectionName, plugin: Option<&PluginName>) {
+        if self.collections.contains_key(name) {
+            let entry = self.rules.entry(name.clone()).or_default();
+            *entry = RuleEntry { revision: entry.revision.saturating_add(1), plugin: plugin.cloned() };
         }
-    }
-
-    /// Like [`Self::after`], with the addition of the step.
-    #[must_use]
-    pub fn after_envelope(&self, StepEnvelope { step, with }: &StepEnvelope) -> Self {
-        let mut next = self.after(step);
-        if let Some(FurtherStep::SetRule { name, plugin }) = with
-            && next.collections.contains_key(name)
-        {
-            let entry = next.rules.entry(name.clone()).or_default();
-            *entry = RuleEntry { revision: entry.revision.saturating_add(1), plugin: plugin.clone() };
-        }
-        if let Some(FurtherStep::SetFileStore(store)) = with {
-            next.file_store = Some(store.clone());
-        }
-        if let Some(FurtherStep::SetExpiry { name, expiry }) = with {
-            next.set_expiry(name, expiry.as_ref());
-        }
-        next
     }
 
     /// Checks that a link between two clusters leaves no writer without a rule.
@@ -118,7 +94,7 @@ impl Catalog {
         judged.next().map_or(Ok(()), |name| check_formats(name, joining))
     }
 
-    fn check_rule(&self, name: &CollectionName, plugin: Option<&PluginName>) -> Result<bool, Problem> {
+    pub(super) fn check_rule(&self, name: &CollectionName, plugin: Option<&PluginName>) -> Result<bool, Problem> {
         let known = self.collections.get(name).ok_or_else(|| Error::NoCollection(name.clone()))?;
         if self.rule(name) == plugin {
             return Ok(false);

@@ -60,6 +60,14 @@ pub enum FileChange {
     Remove(StoredFile),
 }
 
+impl FileChange {
+    #[must_use]
+    pub const fn file(&self) -> &StoredFile {
+        let (Self::Put(file) | Self::PutAt(file, _) | Self::Remove(file)) = self;
+        file
+    }
+}
+
 impl StoredFile {
     #[must_use]
     pub fn is_complete(&self) -> bool {
@@ -116,7 +124,7 @@ pub fn feed(rows: &dyn OrderedStore, after: Scn, most: usize) -> Result<Vec<(Scn
 }
 
 pub(crate) fn apply(batch: &mut Batch, rows: &dyn OrderedStore, change: &FileChange, scn: Scn) -> Result<(), Error> {
-    let (FileChange::Put(file) | FileChange::PutAt(file, _) | FileChange::Remove(file)) = change;
+    let file = change.file();
     let StoredFile { document, name, revision, .. } = file;
     if read(rows, document, name)?.map_or(Scn::ZERO, |row| row.revision) != *revision {
         return Ok(());

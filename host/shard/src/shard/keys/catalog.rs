@@ -7,10 +7,11 @@ use skerry_model::{CatalogVersion, CollectionId, CollectionName, Scn};
 use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 
 use super::{RowKind, Unreadable};
+use crate::shard::catalog::change::{CatalogChange, SettingStep};
 use crate::shard::catalog::links::LinkStep;
 use crate::shard::catalog::shared::Birth;
 use crate::shard::catalog::{Catalog, CatalogStep, Collection};
-use crate::shard::envelope::{FurtherStep, StepEnvelope};
+use crate::shard::compat::log::StoredChange;
 use crate::shard::format::Format;
 
 /// The key of the whole catalog.
@@ -44,21 +45,17 @@ struct StoredStep {
     scn: Scn,
     step: CatalogStep,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    with: Option<FurtherStep>,
+    addition: Option<SettingStep>,
 }
 
 /// Adds the rows for the step that led to `catalog`.
 pub fn write(batch: &mut Batch, catalog: &Catalog, step: &CatalogStep, scn: Scn) {
-    write_envelope(batch, catalog, step.clone().into(), scn);
+    write_change(batch, catalog, step.clone().into(), scn);
 }
 
-pub(crate) fn write_envelope(
-    batch: &mut Batch,
-    catalog: &Catalog,
-    StepEnvelope { step, with }: StepEnvelope,
-    scn: Scn,
-) {
-    batch.put(step_key(catalog.version), super::encode(&StoredStep { scn, step, with }));
+pub(crate) fn write_change(batch: &mut Batch, catalog: &Catalog, change: CatalogChange, scn: Scn) {
+    let StoredChange { step, addition } = change.into();
+    batch.put(step_key(catalog.version), super::encode(&StoredStep { scn, step, addition }));
     if catalog.version.get().is_multiple_of(WRITTEN_EVERY) {
         batch.put(key(), encode(catalog));
     }
@@ -74,7 +71,7 @@ where
 {
     let mut catalog = rows.get(&key())?.map(|row| decode(&row)).transpose()?.unwrap_or_default();
     for (_, row) in rows.scan(&steps_after(catalog.version), Limit::rows(usize::MAX), Direction::Forward)? {
-        catalog = catalog.after_envelope(&decode_envelope(&row)?.1);
+        catalog = catalog.after_change(&decode_change(&row)?.1);
     }
     Ok(catalog)
 }
@@ -100,15 +97,15 @@ pub fn steps<E>(rows: &(impl OrderedStore + ?Sized)) -> Result<Vec<(CatalogVersi
 where
     E: From<skerry_store::Error> + From<Unreadable>,
 {
-    Ok(envelopes::<E>(rows)?.into_iter().map(|(version, envelope)| (version, envelope.step)).collect())
+    Ok(changes::<E>(rows)?.into_iter().map(|(version, change)| (version, StoredChange::from(change).step)).collect())
 }
 
-/// The same, with the additions of the steps.
+/// Reads all changes of a shard's catalog, each with the version that it led to.
 ///
 /// # Errors
-/// The same.
+/// When a row cannot be read, or decoded.
 #[doc(hidden)]
-pub fn envelopes<E>(rows: &(impl OrderedStore + ?Sized)) -> Result<Vec<(CatalogVersion, StepEnvelope)>, E>
+pub fn changes<E>(rows: &(impl OrderedStore + ?Sized)) -> Result<Vec<(CatalogVersion, CatalogChange)>, E>
 where
     E: From<skerry_store::Error> + From<Unreadable>,
 {
@@ -117,7 +114,7 @@ where
     for (key, row) in rows.scan(&range, Limit::rows(usize::MAX), Direction::Forward)? {
         let version = key.get(1..).and_then(|version| version.try_into().ok()).map(u64::from_be_bytes);
         let version = version.ok_or_else(|| super::malformed("catalog step", &key))?;
-        steps.push((CatalogVersion::new(version), decode_envelope(&row)?.1));
+        steps.push((CatalogVersion::new(version), decode_change(&row)?.1));
     }
     Ok(steps)
 }
@@ -146,8 +143,9 @@ where
     loop {
         let steps = rows.scan(&range, Limit::rows(STEPS_READ), Direction::Forward)?;
         for (_, row) in &steps {
-            let (scn, step) = decode_step(row)?;
-            if is_wanted(&step) {
+            if let (scn, CatalogChange::Base(step)) = decode_change(row)?
+                && is_wanted(&step)
+            {
                 return Ok(Some(scn));
             }
         }
@@ -172,7 +170,7 @@ where
 {
     if let Some(known) = present.collection(name) {
         let created = rows.get(&step_key(CatalogVersion::new(known.id.get().into())))?;
-        if created.map(|row| decode_step(&row)).transpose()?.is_some_and(|(created, _)| created <= scn) {
+        if created.map(|row| decode_change(&row)).transpose()?.is_some_and(|(created, _)| created <= scn) {
             return Ok(Some(known.clone()));
         }
     }
@@ -207,12 +205,12 @@ where
     loop {
         let step = rows.scan(&steps_after(catalog.version), Limit::rows(STEPS_READ), Direction::Forward)?;
         for (_, row) in &step {
-            let (at, step) = decode_envelope(row)?;
+            let (at, step) = decode_change(row)?;
             if at > scn {
                 return Ok(catalog);
             }
             if step.collection() == Some(name) {
-                catalog = catalog.after_envelope(&step);
+                catalog = catalog.after_change(&step);
             } else {
                 catalog.version = catalog.version.next();
             }
@@ -232,7 +230,7 @@ where
     E: From<skerry_store::Error> + From<Unreadable>,
 {
     let Some(row) = rows.get(&step_key(CatalogVersion::new(collection.get().into())))? else { return Ok(None) };
-    Ok(decode_step(&row)?.1.collection().cloned())
+    Ok(decode_change(&row)?.1.collection().cloned())
 }
 
 /// The birth of a collection that came from a linked cluster, also of a deleted one.
@@ -244,8 +242,10 @@ where
     E: From<skerry_store::Error> + From<Unreadable>,
 {
     let row = rows.get(&step_key(CatalogVersion::new(collection.get().into())))?;
-    Ok(match row.map(|row| decode_step(&row)).transpose()? {
-        Some((_, CatalogStep::Links(LinkStep::Collection { settings, .. }))) => Some(settings.shared.birth),
+    Ok(match row.map(|row| decode_change(&row)).transpose()? {
+        Some((_, CatalogChange::Base(CatalogStep::Links(LinkStep::Collection { settings, .. })))) => {
+            Some(settings.shared.birth)
+        }
         _ => None,
     })
 }
@@ -260,14 +260,14 @@ where
 {
     let created = CatalogVersion::new(collection.get().into());
     let Some(row) = rows.get(&step_key(created))? else { return Ok(None) };
-    let (_, creation) = decode_step(&row)?;
+    let (_, creation) = decode_change(&row)?;
     let mut range = steps_after(created);
     loop {
         let steps = rows.scan(&range, Limit::rows(STEPS_READ), Direction::Forward)?;
         let Some((last, _)) = steps.last() else { return Ok(None) };
         range = range.behind(last.clone(), Direction::Forward);
         for (_, row) in &steps {
-            let (scn, step) = decode_step(row)?;
+            let (scn, step) = decode_change(row)?;
             if deletes(&step) && step.collection() == creation.collection() {
                 return Ok(Some(scn));
             }
@@ -275,8 +275,11 @@ where
     }
 }
 
-const fn deletes(step: &CatalogStep) -> bool {
-    matches!(step, CatalogStep::DeleteCollection { .. } | CatalogStep::Links(LinkStep::Delete { .. }))
+const fn deletes(change: &CatalogChange) -> bool {
+    matches!(
+        change,
+        CatalogChange::Base(CatalogStep::DeleteCollection { .. } | CatalogStep::Links(LinkStep::Delete { .. }))
+    )
 }
 
 /// The first deletion of a collection after one SCN and up to another. `newest` is the shard's catalog version.
@@ -292,7 +295,7 @@ where
     E: From<skerry_store::Error> + From<Unreadable>,
 {
     let step = |version| -> Result<_, E> {
-        Ok(rows.get(&step_key(CatalogVersion::new(version)))?.map(|row| decode_step(&row)).transpose()?)
+        Ok(rows.get(&step_key(CatalogVersion::new(version)))?.map(|row| decode_change(&row)).transpose()?)
     };
     // A binary search for the first later step. It begins with the newest one, because usually there is none.
     let (mut first, mut end, mut probe) = (1, newest.get() + 1, newest.get());
@@ -318,14 +321,15 @@ where
 /// # Errors
 /// [`Unreadable`].
 pub fn decode_step(value: &[u8]) -> Result<(Scn, CatalogStep), Unreadable> {
-    decode_envelope(value).map(|(scn, envelope)| (scn, envelope.step))
+    decode_change(value).map(|(scn, change)| (scn, StoredChange::from(change).step))
 }
 
-/// The same, with the addition of the step.
+/// Decodes a change and the SCN of its record.
 ///
 /// # Errors
 /// [`Unreadable`].
 #[doc(hidden)]
-pub fn decode_envelope(value: &[u8]) -> Result<(Scn, StepEnvelope), Unreadable> {
-    super::decode("catalog step", value).map(|StoredStep { scn, step, with }| (scn, StepEnvelope { step, with }))
+pub fn decode_change(value: &[u8]) -> Result<(Scn, CatalogChange), Unreadable> {
+    let StoredStep { scn, step, addition } = super::decode("catalog step", value)?;
+    Ok((scn, StoredChange { step, addition }.into()))
 }

@@ -40,12 +40,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skerry_channel::change::{Change, Original};
 use skerry_channel::push::verdicts::CHECK_BEFORE_RETRY;
+use skerry_model::compat::reason::IF_COPIED;
 use skerry_model::{Incarnation, Nonce, ShardId, VersionId};
 
 use self::classify::{Evidence, Fate, LocalChange, classify};
 use self::strategy::{EarlierChanges, ReapplyOn, ReapplyResult};
 use super::outbox::EVERYTHING;
-use super::stranded::{IF_COPIED, RESTORED, in_doubt, refusal};
+use super::stranded::{RESTORED, in_doubt, refusal};
 use super::{Error, PendingChange, PendingPhase, PushOutcome, Replica};
 use crate::keys::cursor::{CursorRole, FeedPosition};
 use crate::keys::outbox::{Operation, OutboxEntry, Withdrawal};

@@ -142,7 +142,7 @@ impl Desk {
         } else if again.is_err_and(|problem| problem.is_attachment_pending()) {
             ledger.judge_unreadable(key, name, &evidence);
         } else {
-            ledger.findings.excuse(Excuse::StaleFileRead, subject, evidence);
+            ledger.findings.fail(format!("{subject}: {evidence}"));
         }
     }
 
@@ -151,7 +151,7 @@ impl Desk {
         let other = self.elsewhere(client, OFFICE);
         if other.stranded_with_claim(id).await.is_ok() && !self.has_met_loss() {
             let evidence = format!("{} has decided about it, but {} lists it", client.preferred(), other.preferred());
-            self.company.findings.excuse(Excuse::StaleWorkList, format!("the refused work {id}"), evidence);
+            self.company.findings.fail(format!("the refused work {id}: {evidence}"));
         }
     }
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use memchr::memmem;
 use skerry_api::attachments::routes::FileService as _;
 use skerry_api::attachments::{FileCall, FileReply, FileRequest};
+use skerry_channel::call::SyncCall;
 use skerry_channel::envelope::RequestEnvelope;
 use skerry_channel::frame;
 use skerry_channel::message::{Answer, Request};
@@ -31,20 +32,22 @@ pub(super) async fn answer(
     if let Ok(call) = FileCall::decode(&request) {
         return Ok(transfer(&services, call, &technician, &company).await);
     }
-    let mut request: RequestEnvelope = frame::decode(&request).expect("a device sends valid frames");
+    let mut call: SyncCall = frame::decode(&request).expect("a device sends valid frames");
     let real = principal_of(&technician, false);
     let believed = principal_of(&technician, is_hostile);
-    if request.with.rights == Some(believed.rights.digest()) {
-        request.with.rights = Some(real.rights.digest());
+    if let SyncCall::Base(request) = &mut call {
+        if request.with.rights == Some(believed.rights.digest()) {
+            request.with.rights = Some(real.rights.digest());
+        }
+        count_comparisons(request, &company);
+        count_whole_pulls(&request.message, &company);
     }
-    count_comparisons(&request, &company);
-    count_whole_pulls(&request.message, &company);
-    let sender = if matches!(request.message, Request::Hello(_)) { believed } else { real };
-    let puller = if let Request::Pull(pull) = &request.message { Some(pull.replica.clone()) } else { None };
+    let sender = if matches!(call.base(), Some(Request::Hello(_))) { believed } else { real };
+    let puller = if let Some(Request::Pull(pull)) = call.base() { Some(pull.replica.clone()) } else { None };
     // A pull that began before a move or a loss brings no news of it.
     let was_behind = puller.as_ref().is_some_and(|it| company.books().caught_up.get(it.as_str()) == Some(&Mark::MAX));
     // A simulated node reads and answers without a pause, unless it stores a fold.
-    let (answer, _) = tokio::task::unconstrained(services.sync.reply(Box::new(request), &sender)).await?.into_whole();
+    let (answer, _) = tokio::task::unconstrained(services.sync.reply(Box::new(call), &sender)).await?.into_whole();
     if memmem::find(&cbor::encode(&answer), SECRET.as_bytes()).is_some() {
         company.findings.fail(format!("{technician:?} has heard of a secret job"));
     }

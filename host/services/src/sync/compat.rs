@@ -1,0 +1,46 @@
+//! Released encodings and methods of the sync service. This code converts, and the product does not call the methods.
+
+use skerry_channel::authority::{Authority, Scope, Signature};
+use skerry_channel::rights::Rights;
+use skerry_channel::user::User;
+use skerry_model::engine::Delta;
+use skerry_model::problem::Problem;
+
+use super::SyncService;
+use super::automerge::AutomergeDocument;
+use crate::messages::sync::Contact;
+
+/// A [`Contact`] cannot get a further field, so the application follows the edge's version in the same text.
+const BEFORE_APP: char = '\u{1f}';
+
+/// Neither text may have control characters.
+pub(super) fn version_with_app(version: &str, app: &str) -> String {
+    format!("{version}{BEFORE_APP}{app}")
+}
+
+impl SyncService {
+    /// Takes the application out of a contact. It is empty if the edge has named none, and `None` before protocol 3.
+    #[doc(hidden)]
+    pub fn take_app(contact: &mut Contact) -> Option<String> {
+        let report = contact.report.as_mut()?;
+        let (version, app) = report.version.split_once(BEFORE_APP)?;
+        let app = app.to_owned();
+        report.version.truncate(version.len());
+        Some(app)
+    }
+
+    /// Merges the changes of an Automerge client into a document, for a user without roles or for the operator. The caller has
+    /// checked the rights.
+    ///
+    /// # Errors
+    /// A problem if the changes are refused, or if the cluster stays unavailable.
+    pub async fn merge_shared(
+        &self,
+        shared: &AutomergeDocument,
+        changes: Vec<Delta>,
+        user: Option<User>,
+    ) -> Result<(), Problem> {
+        let signature = user.map_or_else(Signature::operator, |user| Signature::new(user.as_str(), &Rights::none()));
+        self.merge_shared_within(shared, changes, &Authority::Client { signature, scope: Scope::KeyChecked }).await
+    }
+}

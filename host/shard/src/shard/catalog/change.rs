@@ -1,0 +1,156 @@
+//! The changes of the catalog, and what each needs before it may be logged.
+
+use serde::{Deserialize, Serialize};
+use skerry_model::problem::Problem;
+use skerry_model::{CatalogVersion, CollectionName, PluginName};
+
+use super::attachments::FileStore;
+use super::expiry::Expiry;
+use super::{Catalog, CatalogStep};
+use crate::shard::format::Format;
+use crate::shard::log_effect::{Admission, LogEffect};
+use crate::shard::record::Effect;
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum CatalogChange {
+    Base(CatalogStep),
+    Setting(SettingStep),
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum SettingStep {
+    /// Sets or removes the write rule of a collection.
+    SetRule {
+        name: CollectionName,
+        plugin: Option<PluginName>,
+    },
+    /// Sets or removes the expiry of a collection.
+    SetExpiry {
+        name: CollectionName,
+        expiry: Option<Expiry>,
+    },
+    SetFileStore(FileStore),
+}
+
+/// What a change needs before it may be logged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ChangeTraits {
+    /// The first format that has the change.
+    pub since: Format,
+    /// Names such changes in the plural, for the error that asks for an upgrade.
+    pub feature: &'static str,
+    pub on_low_disk: Admission,
+}
+
+const fn row(since: Format, feature: &'static str, on_low_disk: Admission) -> ChangeTraits {
+    ChangeTraits { since, feature, on_low_disk }
+}
+
+impl CatalogStep {
+    pub(in crate::shard) const fn traits(&self) -> ChangeTraits {
+        use Admission::{Allow, Refuse};
+        match self {
+            Self::CreateCollection { local: false, .. }
+            | Self::SetPolicy { .. }
+            | Self::DeleteCollection { .. }
+            | Self::Migrated(_) => row(Format::OLDEST, "collections", Refuse),
+            Self::ActivatePlugin { .. } | Self::RollBackPlugin { .. } => row(Format::OLDEST, "plugins", Refuse),
+            // The node with the full disk may have to be replaced.
+            Self::Members(_) => row(Format::OLDEST, "changes of the members", Allow),
+            // The log may have filled the disk because it waits for the archive.
+            Self::SetArchive(None) | Self::SetWhenFull(_) => row(Format::OLDEST, "archives", Allow),
+            Self::SetArchive(Some(_)) => row(Format::OLDEST, "archives", Refuse),
+            Self::RaiseFormat(_) => row(Format::OLDEST, "upgrades", Refuse),
+            Self::CreateCollection { local: true, .. } | Self::Links(_) | Self::Edge { .. } => {
+                row(Format::LINKS, "linked clusters, local collections and commands for edges", Refuse)
+            }
+            Self::Restore { .. } => row(Format::RESOLVERS, "restores of collections", Refuse),
+            Self::SetSchema { .. } => row(Format::QUERIES, "schemas", Refuse),
+            Self::Index { .. } => row(Format::QUERIES, "indexes", Refuse),
+        }
+    }
+}
+
+impl SettingStep {
+    pub(in crate::shard) const fn traits(&self) -> ChangeTraits {
+        use Admission::Refuse;
+        match self {
+            Self::SetRule { .. } => row(Format::SELECTORS, "write rules", Refuse),
+            Self::SetExpiry { .. } => row(Format::SELECTORS, "expiries", Refuse),
+            Self::SetFileStore(_) => row(Format::SELECTORS, "attachments", Refuse),
+        }
+    }
+}
+
+impl CatalogChange {
+    #[must_use]
+    pub const fn traits(&self) -> ChangeTraits {
+        match self {
+            Self::Base(step) => step.traits(),
+            Self::Setting(step) => step.traits(),
+        }
+    }
+
+    /// The collection that the change creates, changes or deletes.
+    #[must_use]
+    pub const fn collection(&self) -> Option<&CollectionName> {
+        match self {
+            Self::Base(step) => step.collection(),
+            Self::Setting(SettingStep::SetRule { name, .. } | SettingStep::SetExpiry { name, .. }) => Some(name),
+            Self::Setting(SettingStep::SetFileStore(_)) => None,
+        }
+    }
+
+    /// The effect that takes a catalog to `version`.
+    #[must_use]
+    pub fn into_effect(self, version: CatalogVersion) -> LogEffect {
+        match self {
+            Self::Base(step) => LogEffect::Base(Effect::Catalog { version, step }),
+            Self::Setting(step) => LogEffect::Setting(version, step),
+        }
+    }
+}
+
+impl From<CatalogStep> for CatalogChange {
+    fn from(step: CatalogStep) -> Self {
+        Self::Base(step)
+    }
+}
+
+impl From<SettingStep> for CatalogChange {
+    fn from(step: SettingStep) -> Self {
+        Self::Setting(step)
+    }
+}
+
+#[doc(hidden)]
+impl Catalog {
+    /// Whether a change has to be proposed. `false` if it would change nothing.
+    ///
+    /// # Errors
+    /// Why the change is refused.
+    pub fn check_change(&self, change: &CatalogChange) -> Result<bool, Problem> {
+        match change {
+            CatalogChange::Base(step) => Ok(self.check(step)?),
+            CatalogChange::Setting(SettingStep::SetRule { name, plugin }) => self.check_rule(name, plugin.as_ref()),
+            CatalogChange::Setting(SettingStep::SetExpiry { name, expiry }) => self.check_expiry(name, expiry.as_ref()),
+            CatalogChange::Setting(SettingStep::SetFileStore(store)) => self.check_file_store(store),
+        }
+    }
+
+    /// The catalog after a change that [`Self::check_change`] has allowed. A change that no longer fits raises only the version.
+    #[must_use]
+    pub fn after_change(&self, change: &CatalogChange) -> Self {
+        let step = match change {
+            CatalogChange::Base(step) => return self.after(step),
+            CatalogChange::Setting(step) => step,
+        };
+        let mut next = Self { version: self.version.next(), ..self.clone() };
+        match step {
+            SettingStep::SetRule { name, plugin } => next.set_rule(name, plugin.as_ref()),
+            SettingStep::SetExpiry { name, expiry } => next.set_expiry(name, expiry.as_ref()),
+            SettingStep::SetFileStore(store) => next.file_store = Some(store.clone()),
+        }
+        next
+    }
+}

@@ -1,0 +1,133 @@
+//! The stored form of effects, catalog changes and notes. [`Effect`], [`CatalogStep`] and [`LinkNote`] are released, and cannot get
+//! further variants. So a later variant is stored as an *addition* beside a *carrier*, a released variant that changes nothing.
+//!
+//! | variant | carrier |
+//! |---|---|
+//! | [`LogEffect::Repeatable`] | [`Effect::Nothing`] |
+//! | [`CatalogChange::Setting`] | a [`CatalogStep::RaiseFormat`] to format 16 |
+//! | `Note::ConsumeWork` | a [`LinkNote::Reissue`] in collection 0 |
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use skerry_model::{ClusterId, CollectionId, NodeId, Nonce, Timeline, VersionId};
+
+use crate::shard::catalog::CatalogStep;
+use crate::shard::catalog::change::{CatalogChange, SettingStep};
+use crate::shard::format::Format;
+use crate::shard::keys::attachment::FileChange;
+use crate::shard::keys::erasure::Erasure;
+use crate::shard::keys::refused::ListedWork;
+use crate::shard::keys::reissued::Reissued;
+use crate::shard::log_effect::{LogEffect, LogRecord, Note, RepeatableEffect};
+use crate::shard::record::{Effect, LinkNote, Record};
+
+/// No collection has this id.
+const NO_COLLECTION: CollectionId = CollectionId::new(0);
+
+/// The addition to an effect, in records and in calls between nodes.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum EffectAddition {
+    Step(SettingStep),
+    ListWork(Vec<ListedWork>),
+    DiscardWork(Vec<Nonce>),
+    HideHistory(Vec<Erasure>),
+    Scrubbed(NodeId, Timeline, VersionId),
+    File(Box<FileChange>),
+    FileCursor(ClusterId, bool, Bytes),
+}
+
+impl From<RepeatableEffect> for EffectAddition {
+    fn from(effect: RepeatableEffect) -> Self {
+        match effect {
+            RepeatableEffect::ListWork(work) => Self::ListWork(work),
+            RepeatableEffect::DiscardWork(ids) => Self::DiscardWork(ids),
+            RepeatableEffect::HideHistory(erasures) => Self::HideHistory(erasures),
+            RepeatableEffect::Scrubbed { node, timeline, up_to } => Self::Scrubbed(node, timeline, up_to),
+            RepeatableEffect::File(change) => Self::File(change),
+            RepeatableEffect::FileCursor { cluster, is_pull, position } => Self::FileCursor(cluster, is_pull, position),
+        }
+    }
+}
+
+impl EffectAddition {
+    /// `None` for a change of the catalog.
+    #[must_use]
+    pub fn into_repeatable(self) -> Option<RepeatableEffect> {
+        Some(match self {
+            Self::Step(_) => return None,
+            Self::ListWork(work) => RepeatableEffect::ListWork(work),
+            Self::DiscardWork(ids) => RepeatableEffect::DiscardWork(ids),
+            Self::HideHistory(erasures) => RepeatableEffect::HideHistory(erasures),
+            Self::Scrubbed(node, timeline, up_to) => RepeatableEffect::Scrubbed { node, timeline, up_to },
+            Self::File(change) => RepeatableEffect::File(change),
+            Self::FileCursor(cluster, is_pull, position) => RepeatableEffect::FileCursor { cluster, is_pull, position },
+        })
+    }
+}
+
+/// A change of the catalog, in rows and in calls between nodes.
+#[derive(Debug)]
+pub struct StoredChange {
+    pub step: CatalogStep,
+    pub addition: Option<SettingStep>,
+}
+
+impl From<CatalogChange> for StoredChange {
+    fn from(change: CatalogChange) -> Self {
+        match change {
+            CatalogChange::Base(step) => Self { step, addition: None },
+            CatalogChange::Setting(step) => {
+                Self { step: CatalogStep::RaiseFormat(Format::SELECTORS), addition: Some(step) }
+            }
+        }
+    }
+}
+
+impl From<StoredChange> for CatalogChange {
+    fn from(StoredChange { step, addition }: StoredChange) -> Self {
+        addition.map_or(Self::Base(step), Self::Setting)
+    }
+}
+
+impl From<LogRecord> for Record {
+    fn from(LogRecord { format, proposed, effect }: LogRecord) -> Self {
+        let (carrier, addition) = match effect {
+            LogEffect::Base(effect) => (effect, None),
+            LogEffect::Setting(version, step) => {
+                let StoredChange { step, addition } = CatalogChange::Setting(step).into();
+                (Effect::Catalog { version, step }, addition.map(EffectAddition::Step))
+            }
+            LogEffect::Repeatable(effect) => (Effect::Nothing, Some(effect.into())),
+        };
+        Self { addition, ..Self::new(format, proposed, carrier) }
+    }
+}
+
+impl From<Record> for LogRecord {
+    fn from(Record { format, proposed, effect, addition }: Record) -> Self {
+        let effect = match (effect, addition) {
+            (Effect::Catalog { version, .. }, Some(EffectAddition::Step(step))) => LogEffect::Setting(version, step),
+            (Effect::Nothing, Some(addition)) => {
+                addition.into_repeatable().map_or(LogEffect::Base(Effect::Nothing), LogEffect::Repeatable)
+            }
+            (effect, _) => LogEffect::Base(effect),
+        };
+        Self { format, proposed, effect }
+    }
+}
+
+#[doc(hidden)]
+impl LinkNote {
+    /// The stored form of `Note::ConsumeWork`.
+    #[must_use]
+    pub fn consuming(id: Nonce) -> Self {
+        Self::Reissue((NO_COLLECTION, id.to_string().parse().expect("digits are a key")), Reissued::default())
+    }
+
+    pub(in crate::shard) fn decode(&self) -> Note<'_> {
+        match self {
+            Self::Reissue((NO_COLLECTION, key), _) if let Ok(id) = key.as_str().parse() => Note::ConsumeWork(id),
+            note => Note::Base(note),
+        }
+    }
+}

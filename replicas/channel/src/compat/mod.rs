@@ -1,0 +1,4 @@
+//! Released encodings of values that came later than their types. This code converts, and decides nothing.
+
+pub(crate) mod signature;
+mod sync_call;

@@ -94,6 +94,11 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "The restore of a collection is still open, and keeps transactions out: run skerry status"
+      - alert: SkerryMaintenanceStalled
+        expr: skerry_maintenance_stalled_seconds > 2 * 60 * 60
+        labels: { severity: ticket }
+        annotations:
+          summary: "The job {{ $labels.name }} has not worked on {{ $labels.instance }} for two hours: run skerry status"
       - alert: SkerryLinkSilent
         expr: max by (replica) (skerry_link_in_contact) == 0
         for: 15m

@@ -372,3 +372,17 @@ tests:
           - exp_labels: { severity: "ticket", instance: "core-1" }
             exp_annotations:
               summary: "core-1 is near its limit of edges: give it more memory, or add a node"
+  - interval: 1m
+    input_series:
+      - series: 'skerry_maintenance_stalled_seconds{instance="core-1", name="expire"}'
+        values: '0+60x130'
+    alert_rule_test:
+      - eval_time: 110m
+        alertname: SkerryMaintenanceStalled
+        exp_alerts: []
+      - eval_time: 125m
+        alertname: SkerryMaintenanceStalled
+        exp_alerts:
+          - exp_labels: { severity: "ticket", instance: "core-1", name: "expire" }
+            exp_annotations:
+              summary: "The job expire has not worked on core-1 for two hours: run skerry status"

@@ -66,6 +66,7 @@ GET    /v1/issuers/none                                 admin
 PUT    /v1/issuers/none                                 admin
 DELETE /v1/issuers/none                                 admin
 GET    /v1/cluster/hot                                  admin
+GET    /v1/cluster/maintenance                          monitor
 POST   /v1/cluster/members/9                            admin
 DELETE /v1/cluster/members/9                            admin
 POST   /v1/cluster/members/9/drain                      admin

@@ -193,3 +193,19 @@ fn a_slow_disk_on_a_follower_does_not_slow_the_others() {
             .unwrap();
     }
 }
+
+#[test]
+fn each_node_names_the_jobs_that_wait_on_the_leader() {
+    let mut world = world(2, 3);
+    for machine in &world.machines {
+        machine.disk.set_space(LOW);
+    }
+    world.pass(8 * SECOND).unwrap();
+    let leader = world.await_leader().unwrap();
+    let stalled =
+        world.call((leader + 1) % 3, SOON, |services| async move { services.node.stalled_jobs_of_all().await });
+    let stalled = stalled.unwrap().unwrap();
+    let of_leader = &stalled[&world.machines[leader].id];
+    assert!(of_leader.iter().any(|job| job.name == "repeat-erasures" && job.reason.contains("disk")), "{stalled:?}");
+    assert!(stalled.values().flatten().all(|job| !job.name.starts_with("delete-")), "{stalled:?}");
+}

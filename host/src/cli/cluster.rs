@@ -9,6 +9,7 @@ use indicatif::ProgressBar;
 use skerry_api::bodies::{self, NewMember, Replacement, Transfer};
 use skerry_api::cli::{Output, Table, patiently};
 use skerry_api::client::{self, Client};
+use skerry_api::maintenance::StalledJob;
 use skerry_model::compat::reason::Reason;
 use skerry_model::{CollectionName, NodeId, Origin, ShardId};
 
@@ -117,9 +118,18 @@ impl Cluster {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         match self {
             Self::Status => {
-                let cluster = patiently("asking", client.cluster()).await?;
-                let state = ClusterState { cluster, restores: client.open_restores().await? };
-                Ok(output.show(&state, |state| status(&state.cluster) + &restores(&state.restores))?)
+                // Both requests wait for the nodes that are down.
+                let asked = async { tokio::try_join!(client.cluster(), client.maintenance()) };
+                let (cluster, maintenance) = patiently("asking", asked).await?;
+                let state = ClusterState {
+                    cluster,
+                    restores: client.open_restores().await?,
+                    stalled_jobs: maintenance.stalled,
+                };
+                let text = |state: &ClusterState| {
+                    status(&state.cluster) + &restores(&state.restores) + &stalled_jobs(&state.stalled_jobs)
+                };
+                Ok(output.show(&state, text)?)
             }
             Self::Name { name } => {
                 patiently("naming", client.name_cluster(name.clone())).await?;
@@ -269,6 +279,15 @@ struct ClusterState {
     #[serde(flatten)]
     cluster: bodies::Cluster,
     restores: Vec<CollectionName>,
+    stalled_jobs: Vec<StalledJob>,
+}
+
+/// One line for each job and reason of a node, however many shards it has.
+fn stalled_jobs(jobs: &[StalledJob]) -> String {
+    let line =
+        |StalledJob { name, node, reason, .. }: &StalledJob| format!("\nThe job {name} waits on node {node}: {reason}");
+    let lines: BTreeSet<String> = jobs.iter().map(line).collect();
+    if lines.is_empty() { String::new() } else { format!("\n{}", String::from_iter(lines)) }
 }
 
 fn restores(names: &[CollectionName]) -> String {

@@ -33,6 +33,9 @@ pub mod limits;
 #[cfg(feature = "http")]
 pub mod listen;
 #[cfg(feature = "http")]
+#[doc(hidden)]
+pub mod maintenance;
+#[cfg(feature = "http")]
 pub mod memory;
 #[cfg(feature = "http")]
 pub mod metrics;

@@ -1,9 +1,10 @@
 //! How long files stay, and where they travel: conflicts, erasures, links, restores, exports and stores.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use skerry_tests::processes::{Process, free_port};
+use skerry_tests::processes::{Process, free_port, metric};
 
 use super::*;
+use crate::disks::SmallDisk;
 use crate::restore::restored;
 
 const SHORT: [&str; 6] = ["--history", "1", "--read-grace", "1", "--rejoin-window", "5"];
@@ -31,6 +32,24 @@ fn a_conflict_keeps_the_files_of_its_candidates_and_ancestor() {
     unnamed.attach(&core, "1");
     [ancestor, one, other, third].iter().for_each(|sample| sample.leaves(&cluster.data(0)));
     assert_eq!(unnamed.status(&core, "orders/1"), 200);
+}
+
+#[test]
+fn a_node_with_a_low_disk_deletes_unused_files_and_names_the_jobs_that_wait() {
+    let Some(disk) = SmallDisk::mount() else { return };
+    let cluster = Cluster::start_in(disk.holding("core-1"), BINARIES, 1, 1, &SHORT);
+    let core = cluster.url(0);
+    let sample = Sample::new(cluster.folder(), MIB);
+    create(&core, "orders", "lww");
+    sample.attach(&core, "1");
+    cluster.cli(&["delete", "orders", "1"]).unwrap();
+    disk.fill();
+    let reason = "The job expire waits on node 1: the disk is nearly full";
+    until("a job that waits", || cluster.cli(&["status"]).unwrap().contains(reason).then_some(()));
+    assert!(metric(&core, r#"skerry_maintenance_stalled_seconds{name="expire"}"#) > 0.0);
+    sample.leaves(&cluster.data(0));
+    disk.clear();
+    until("the jobs to continue", || (!cluster.cli(&["status"]).unwrap().contains("The job")).then_some(()));
 }
 
 #[test]

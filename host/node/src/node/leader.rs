@@ -11,7 +11,7 @@ use super::Node;
 use super::members::answer_of_removed;
 use super::refused::{Refused, unknown_outcome};
 use super::shard::Shard;
-use crate::consensus::network::call::{CallTraits, PeerCall};
+use crate::consensus::network::call::{CallTraits, PeerCall, PeerReply};
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::consensus::network::peers;
 use crate::node::limits::LEADER_TIMEOUT;
@@ -74,7 +74,7 @@ impl Node {
             let call = Box::pin(self.0.peers.ask(leader, lane, shard.id, call, patience));
             let called = tokio::select! {
                 biased;
-                called = call => called,
+                called = call => called.map(PeerReply::into_released),
                 () = until_replaced(shard, leader), if watches_leader => {
                     Err(peers::Error::NoAnswer { node: leader, reason: "another node leads now".to_owned() })
                 }

@@ -53,3 +53,8 @@ pub const DISK_HANGS_AFTER: Duration = Duration::from_secs(5);
 pub const INTENT_WAIT_MAX: Duration = Duration::from_secs(6);
 /// How often a scrub looks whether the log is purged.
 pub(super) const PURGE_POLL: Duration = Duration::from_millis(500);
+
+/// How long a maintenance job may find the cluster unavailable before operators hear of it. An election takes far less.
+pub(super) const UNAVAILABLE_JOB_PATIENCE: Duration = Duration::from_secs(60);
+/// The longest pause before a maintenance job that waits or has failed tries again.
+pub(super) const STALLED_JOB_PAUSE_MAX: Duration = Duration::from_secs(10 * 60);

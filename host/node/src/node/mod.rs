@@ -9,6 +9,8 @@ pub mod intents;
 mod leader;
 pub(crate) mod leadership;
 pub mod limits;
+#[doc(hidden)]
+pub mod maintenance;
 pub mod members;
 mod moment;
 pub mod propose;
@@ -78,6 +80,7 @@ struct Inner {
     thresholds: Thresholds,
     votes_from: Instant,
     hot: HotDocuments,
+    maintenance: Mutex<maintenance::Board>,
     /// Whether this node has been asked to copy its shards anew, and has not finished.
     recopying: watch::Sender<bool>,
     /// What the other nodes ran when they last connected.
@@ -95,6 +98,7 @@ impl Node {
             id,
             peers,
             refusals: Refusals::default(),
+            maintenance: Mutex::default(),
             log,
             shards,
             catalog_turn: Semaphore::new(1),

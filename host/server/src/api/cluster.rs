@@ -11,6 +11,7 @@ use openraft::async_runtime::WatchReceiver;
 use skerry_api::bodies::{
     Cluster, ClusterName, Drain, HotDocument, Member, NewMember, NodeHealth, Replacement, Shard, Transfer,
 };
+use skerry_api::maintenance::{MAINTENANCE, Maintenance, StalledJob};
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
@@ -43,6 +44,7 @@ pub(super) fn routes(node: Node, membership: MembershipService) -> Router {
                 .route("/v1/cluster", get(show))
                 .route("/v1/cluster/name", put(set_name))
                 .route("/v1/cluster/hot", get(hot))
+                .route(MAINTENANCE, get(maintenance))
                 .route("/readyz", get(ready))
                 .with_state(node),
         )
@@ -53,6 +55,7 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     api.put("/v1/cluster/name", "Names this cluster for the linked ones").takes::<ClusterName>().answers_empty(204);
     let mut hot = api.get("/v1/cluster/hot", "Lists documents for which requests have waited within the last minute");
     hot.answers::<Vec<HotDocument>>(200);
+    api.get(MAINTENANCE, "Lists the maintenance jobs that wait or fail").answers::<Maintenance>(200);
     api.post("/v1/cluster/members/{id}", "Adds a node").takes::<NewMember>().answers_empty(202);
     api.delete("/v1/cluster/members/{id}", "Removes a node").answers_empty(202);
     let mut drain = api.post("/v1/cluster/members/{id}/drain", "Drains a node, or lets it lead shards again");
@@ -149,6 +152,19 @@ fn health(report: &HealthReport, all: &BTreeMap<NodeId, HealthReport>) -> NodeHe
     let lag = report.applied.iter().enumerate().map(behind).fold(0, u64::saturating_add);
     let HealthReport { disk_free, disk_low, disk_hangs, clock_ahead_ms, is_recopying, .. } = *report;
     NodeHealth { lag, disk_free, disk_low, disk_hangs, clock_ahead_ms, recopies: is_recopying }
+}
+
+async fn maintenance(State(node): State<Node>) -> Json<Maintenance> {
+    let stalled = node.stalled_jobs_of_all().await.into_iter().flat_map(|(node, jobs)| {
+        jobs.into_iter().map(move |job| StalledJob {
+            name: job.name,
+            node,
+            shard: job.shard,
+            reason: job.reason,
+            stalled_ms: job.stalled_ms,
+        })
+    });
+    Json(Maintenance { stalled: stalled.collect() })
 }
 
 /// The documents for which reads and writes have waited within the last minute.

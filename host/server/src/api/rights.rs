@@ -23,6 +23,7 @@ pub(super) fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
         (
             true,
             ["v1", "cluster"]
+            | ["v1", "cluster", "maintenance"]
             | ["v1", "attachments", "store"]
             | ["v1", "replicas"]
             | ["v1", "replicas", _]

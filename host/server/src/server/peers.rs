@@ -17,7 +17,7 @@ use crate::api::Services;
 use crate::archive;
 use crate::consensus::divergence::Histories;
 use crate::consensus::identity::{self, Identities};
-use crate::consensus::network::call::PeerCall;
+use crate::consensus::network::call::{PeerCall, PeerReply};
 use crate::consensus::network::hello::{
     Founding, Hello, HttpRoutes, PROTOCOL, Purpose, Welcome, prove, refusal_of_removed,
 };
@@ -113,10 +113,10 @@ impl Handler for PeerServer {
     }
 
     fn call(&self, shard: ShardId, request: Request) -> BoxFuture<'_, Response> {
-        self.answer_call(shard, request.into())
+        Box::pin(async move { self.answer_call(shard, request.into()).await.into_released() })
     }
 
-    fn answer_call(&self, shard: ShardId, call: PeerCall) -> BoxFuture<'_, Response> {
+    fn answer_call(&self, shard: ShardId, call: PeerCall) -> BoxFuture<'_, PeerReply> {
         Box::pin(self.answer(shard, call))
     }
 
@@ -247,10 +247,12 @@ impl PeerServer {
         Ok(known() == Some(hello.folder))
     }
 
-    async fn answer(&self, id: ShardId, call: PeerCall) -> Response {
-        let Some(shard) = self.node().shard(id) else { return Response::Failed(format!("there is no shard {id}")) };
+    async fn answer(&self, id: ShardId, call: PeerCall) -> PeerReply {
+        let Some(shard) = self.node().shard(id) else {
+            return Response::Failed(format!("there is no shard {id}")).into();
+        };
         let Services { node, documents, transactions, .. } = &self.services;
-        match call {
+        let response = match call {
             PeerCall::Base(request) => self.answer_base(shard, request).await,
             PeerCall::Write { authority, at, request } => {
                 let written = documents.write_here_within(shard, authority, at, request).await;
@@ -272,7 +274,9 @@ impl PeerServer {
                 answer(self.services.lifecycle().erase_here(shard, scope, &documents).await, Response::logged)
             }
             PeerCall::ProbeStore(store) => Response::probed(self.services.attachments().probe(&store).await),
-        }
+            PeerCall::StalledJobs => return PeerReply::StalledJobs(node.stalled_jobs()),
+        };
+        response.into()
     }
 
     async fn answer_base(&self, shard: &Arc<Shard>, request: Request) -> Response {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use crate::telemetry::maintenance::MaintenanceMetrics;
 use openraft::async_runtime::WatchReceiver as _;
 use skerry_api::access::Access;
 use skerry_api::guard::Allowed;
@@ -261,6 +262,7 @@ pub async fn start_with(
     let documents = DocumentService::new(node, evaluator, live, options.retention.renewal).retaining(options.retention);
     let random = Arc::clone(&options.random);
     let services = Services::new(documents, options.audit, options.archive, options.links, options.answers, random);
+    metrics.include(MaintenanceMetrics(services.node.clone()));
     metrics.include(TransactionMetrics {
         documents: services.documents.clone(),
         transactions: services.transactions.clone(),

@@ -6,7 +6,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::node::maintenance::{Duty, Job, RunsOn, Schedule, Step};
+use crate::node::refused::Refused;
+use crate::shard::catalog::attachments::FileStore;
 use futures::TryStreamExt as _;
+use futures::future::BoxFuture;
 use skerry_api::attachments::Answer;
 use skerry_channel::authority::Scope;
 use skerry_model::attachment::Attachment;
@@ -14,7 +18,6 @@ use skerry_model::problem::ProblemKind;
 use skerry_model::request::Address;
 use skerry_model::{DocumentKey, Scn, VersionId};
 use skerry_store::Direction;
-use tokio::time::sleep;
 
 use super::limits::{COLLECTION_PAUSE_MAX, COLLECTIONS_PER_LISTING, FILES_STEP, POLL, UPLOAD_TIME_MAX};
 use super::naming::{FileUser, NEWEST, was_named};
@@ -38,25 +41,65 @@ struct Pass {
     stranded: BTreeSet<(DocumentKey, Attachment)>,
 }
 
-impl AttachmentService {
-    fn collects(&self, shard: &Shard) -> bool {
-        // A wrong clock is among the reasons not to lead.
-        shard.state.catalog().file_store().is_some() && shard.raft.is_leader() && !self.node.must_not_lead()
-    }
+struct UnusedFiles {
+    service: AttachmentService,
+    shard: Arc<Shard>,
+    passes: u64,
+}
 
+impl Job for UnusedFiles {
+    fn step(&mut self) -> BoxFuture<'_, Result<Step, Refused>> {
+        Box::pin(async move {
+            if self.shard.state.catalog().file_store().is_some() {
+                let lists_store = self.passes.is_multiple_of(COLLECTIONS_PER_LISTING);
+                self.passes += 1;
+                self.service.collect(&self.shard, lists_store).await?;
+            }
+            Ok(Step::Done)
+        })
+    }
+}
+
+struct ErasedFiles {
+    service: AttachmentService,
+    shard: Arc<Shard>,
+    /// The store that has no files of the erasures up to `after`.
+    store: Option<FileStore>,
+    after: VersionId,
+}
+
+impl Job for ErasedFiles {
+    fn step(&mut self) -> BoxFuture<'_, Result<Step, Refused>> {
+        Box::pin(async move {
+            let Some(store) = self.shard.state.catalog().file_store().cloned() else { return Ok(Step::Done) };
+            if self.store.as_ref() != Some(&store) {
+                self.store = Some(store);
+                self.after = VersionId::ZERO;
+            }
+            let Some(erasure) = self.service.delete_erased(&self.shard, self.after).await? else {
+                return Ok(Step::Done);
+            };
+            self.after = erasure;
+            Ok(Step::More)
+        })
+    }
+}
+
+impl AttachmentService {
     fn may_delete(&self, objects: &Objects, upload: &Upload) -> bool {
         [upload.timeline, objects.setting.owner.0].contains(&self.node.timeline())
     }
 
-    pub(super) async fn collect_garbage(self, shard: Arc<Shard>) {
-        for round in 0_u64.. {
-            sleep(self.documents.retention.history.clamp(POLL, COLLECTION_PAUSE_MAX)).await;
-            if self.collects(&shard)
-                && let Err(problem) = self.collect(&shard, round.is_multiple_of(COLLECTIONS_PER_LISTING)).await
-            {
-                tracing::warn!(shard = %shard.id, %problem, "unused attachments remain; trying again later");
-            }
-        }
+    pub(super) fn delete_unused_files(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
+        let pause = self.documents.retention.history.clamp(POLL, COLLECTION_PAUSE_MAX);
+        let schedule = Schedule { duty: Duty::DeleteUnusedFiles, runs_on: RunsOn::Leader(Arc::clone(shard)), pause };
+        let service = self.clone();
+        let shard = Arc::clone(shard);
+        self.node.maintain(schedule, move || UnusedFiles {
+            service: service.clone(),
+            shard: Arc::clone(&shard),
+            passes: 0,
+        })
     }
 
     async fn collect(&self, shard: &Shard, lists_store: bool) -> Answer<()> {
@@ -74,19 +117,25 @@ impl AttachmentService {
             stranded: self.stranded_names().await?,
         };
         self.node.read_index(shard).await?;
-        let (mut files, mut uploads) = (files_in(shard, attachment::all()), Vec::new());
+        let mut files = files_in(shard, attachment::all());
+        let mut uploads = Vec::new();
+        let mut outcome = Ok(());
         while let Some(file) = files.try_next().await? {
             uploads.push(file.upload.random);
             let key = file.document.1.clone();
             match self.review(shard, &pass, file).await {
                 Err(problem) if problem.kind != ProblemKind::Unavailable => {
-                    tracing::warn!(%key, %problem, "an attachment may be unused")
+                    tracing::warn!(%key, %problem, "an attachment may be unused");
+                    outcome = outcome.and(Err(problem));
                 }
                 reviewed => reviewed?,
             }
         }
         uploads.sort_unstable();
-        if lists_store { self.delete_orphans(&pass, &uploads, now).await } else { Ok(()) }
+        if lists_store {
+            self.delete_orphans(&pass, &uploads, now).await?;
+        }
+        outcome
     }
 
     async fn stranded_names(&self) -> Answer<BTreeSet<(DocumentKey, Attachment)>> {
@@ -201,38 +250,33 @@ impl AttachmentService {
         Ok(())
     }
 
-    pub(super) async fn follow_erasures(self, shard: Arc<Shard>) {
-        let (mut setting, mut after) = (None, VersionId::ZERO);
-        loop {
-            sleep(POLL).await;
-            let present = shard.state.catalog().file_store().cloned();
-            if setting != present {
-                (setting, after) = (present, VersionId::ZERO);
-            }
-            if self.collects(&shard)
-                && let Err(problem) = self.delete_erased(&shard, &mut after).await
-            {
-                tracing::debug!(shard = %shard.id, %problem, "erased attachments remain; trying again");
-            }
-        }
+    pub(super) fn delete_erased_files(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
+        let schedule =
+            Schedule { duty: Duty::DeleteErasedFiles, runs_on: RunsOn::Leader(Arc::clone(shard)), pause: POLL };
+        let service = self.clone();
+        let shard = Arc::clone(shard);
+        self.node.maintain(schedule, move || ErasedFiles {
+            service: service.clone(),
+            shard: Arc::clone(&shard),
+            store: None,
+            after: VersionId::ZERO,
+        })
     }
 
-    async fn delete_erased(&self, shard: &Shard, after: &mut VersionId) -> Answer<()> {
-        loop {
-            let span = (*after, VersionId::last_of(shard.state.progress().resolved));
-            let Some(next) =
-                read_rows(shard, move |rows| erasure::between(rows, span, 1, Direction::Forward)).await?.pop()
-            else {
-                return Ok(());
-            };
-            let mut files = files_in(shard, attachment::of_document(&(next.collection, next.key)));
-            while let Some(file) = files.try_next().await? {
-                let objects = self.objects(shard.id).await?;
-                objects.check().await?;
-                self.unless_erased(shard, &objects, file).await?;
-            }
-            *after = next.version;
+    /// Deletes the files of the first erasure after a version. Returns the version of that erasure, if there is one.
+    async fn delete_erased(&self, shard: &Shard, after: VersionId) -> Answer<Option<VersionId>> {
+        let span = (after, VersionId::last_of(shard.state.progress().resolved));
+        let Some(next) = read_rows(shard, move |rows| erasure::between(rows, span, 1, Direction::Forward)).await?.pop()
+        else {
+            return Ok(None);
+        };
+        let mut files = files_in(shard, attachment::of_document(&(next.collection, next.key)));
+        while let Some(file) = files.try_next().await? {
+            let objects = self.objects(shard.id).await?;
+            objects.check().await?;
+            self.unless_erased(shard, &objects, file).await?;
         }
+        Ok(Some(next.version))
     }
 
     /// Whether the store still has erased files of one document, or of any.

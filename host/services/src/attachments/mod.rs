@@ -21,8 +21,6 @@ mod objects;
 mod setting;
 mod transfer;
 
-use std::sync::Arc;
-
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -39,7 +37,7 @@ use crate::shard::keys::attachment::{self, FileChange, StoredFile};
 use crate::shard::log_effect::RepeatableEffect;
 use crate::shard::read;
 
-/// Has no state of its own.
+/// Stores and serves attached files, and deletes those that nothing needs.
 #[derive(Clone)]
 pub struct AttachmentService {
     pub node: Node,
@@ -54,8 +52,7 @@ impl AttachmentService {
     pub fn duties(&self) -> Vec<BoxFuture<'static, ()>> {
         let mut all: Vec<BoxFuture<'static, ()>> = vec![Box::pin(self.clone().copy_over_links())];
         for shard in self.node.shards() {
-            all.push(Box::pin(self.clone().collect_garbage(Arc::clone(shard))));
-            all.push(Box::pin(self.clone().follow_erasures(Arc::clone(shard))));
+            all.extend([self.delete_unused_files(shard), self.delete_erased_files(shard)]);
         }
         all
     }

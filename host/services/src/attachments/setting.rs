@@ -14,7 +14,7 @@ use super::limits::{PROBE_TIMEOUT, VERIFICATION_STEP};
 use super::objects::failure;
 use super::{AttachmentService, files_in};
 use crate::consensus::network::call::PeerCall;
-use crate::consensus::network::message::{Lane, Response};
+use crate::consensus::network::message::Lane;
 use crate::shard::catalog::attachments::FileStore;
 use crate::shard::catalog::change::SettingStep;
 use crate::shard::format::Format;
@@ -123,7 +123,9 @@ impl AttachmentService {
                 let call = PeerCall::ProbeStore(Box::new(setting.clone()));
                 let called =
                     self.node.peers().ask(node, Lane::Bulk, self.node.catalog_shard().id, call, PROBE_TIMEOUT).await;
-                let Some(found) = called.ok().and_then(Response::into_probed) else { return Ok(0) };
+                let Some(found) = called.ok().and_then(|reply| reply.into_released().into_probed()) else {
+                    return Ok(0);
+                };
                 found
             };
             found.map(|()| 1).map_err(|problem| problem.about(format!("node {node}")))

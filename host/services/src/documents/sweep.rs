@@ -4,7 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::node::maintenance::{Duty, Job, RunsOn, Schedule, Step};
+use crate::node::refused::Refused;
+use crate::shard::transaction::earlier;
+use futures::future::BoxFuture;
 use skerry_model::{Scn, VersionId};
+use skerry_store::KeyRange;
 use skerry_store::disk::DiskSpace;
 use tokio::time::Instant;
 
@@ -12,7 +17,7 @@ use crate::documents::limits::{
     DELETED_COLLECTIONS_EVERY, FORGET_STEP, HISTORY, HISTORY_FREE_PERCENT, HISTORY_LOW_DISK, HISTORY_READ,
     REJOIN_WINDOW,
 };
-use crate::evaluate::RenewalRule;
+use crate::evaluate::{RenewalRule, storage_problem};
 use crate::membership::limits::STEER_PAUSE;
 use crate::node::{Node, Shard};
 use crate::shard::format::Format;
@@ -49,105 +54,124 @@ impl Default for Retention {
 /// Deletes the versions of a shard that no reader can see any more, at most [`FORGET_STEP`] at a time. Runs
 /// until the node stops.
 pub async fn delete_old_versions(node: Node, shard: Arc<Shard>, retention: Retention) {
-    let (mut was_scarce, mut looked) = (false, Instant::now());
-    loop {
-        tokio::time::sleep(STEER_PAUSE).await;
-        while shard.raft.is_leader() {
-            let is_scarce = node.disk().space().is_some_and(is_scarce);
-            if is_scarce && !was_scarce {
-                tracing::info!(
-                    shard = %shard.id,
-                    "less than {HISTORY_FREE_PERCENT} % of the disk is free: versions older than an hour are deleted"
-                );
+    let schedule =
+        Schedule { duty: Duty::DeleteVersions, runs_on: RunsOn::Leader(Arc::clone(&shard)), pause: STEER_PAUSE };
+    let runner = node.clone();
+    let started = Instant::now();
+    let new_job = move || Sweep {
+        node: node.clone(),
+        shard: Arc::clone(&shard),
+        retention,
+        was_scarce: false,
+        searched: started,
+        search: None,
+    };
+    runner.maintain(schedule, new_job).await;
+}
+
+struct Sweep {
+    node: Node,
+    shard: Arc<Shard>,
+    retention: Retention,
+    was_scarce: bool,
+    /// When the last search for unused rows began.
+    searched: Instant,
+    search: Option<Search>,
+}
+
+/// Where the search for unused rows continues. Until a compaction, a scan from the beginning would have to skip each deleted row.
+struct Search {
+    heads: KeyRange,
+    ended_epoch: VersionId,
+}
+
+impl Job for Sweep {
+    fn step(&mut self) -> BoxFuture<'_, Result<Step, Refused>> {
+        Box::pin(async move {
+            if let Some(search) = self.search.take() {
+                self.search = self.forget_unused(search).await?;
+                return Ok(Step::More);
             }
-            was_scarce = is_scarce;
-            let history = if is_scarce { retention.history.min(HISTORY_LOW_DISK) } else { retention.history };
-            let seeks_collections = looked.elapsed() >= DELETED_COLLECTIONS_EVERY;
-            match forget(&node, &shard, history, retention.read, seeks_collections).await {
-                Ok(true) => {}
-                Ok(false) if seeks_collections => {
-                    looked = Instant::now();
-                    if let Err(error) = forget_unused(&node, &shard).await {
-                        tracing::warn!(shard = %shard.id, %error, "rows that nobody needs cannot be deleted");
-                    }
-                }
-                Ok(false) => break,
-                Err(error) => {
-                    tracing::warn!(shard = %shard.id, %error, "old versions cannot be deleted");
-                    break;
-                }
+            let is_search_due = self.searched.elapsed() >= DELETED_COLLECTIONS_EVERY;
+            let has_more = self.forget_versions(is_search_due).await?;
+            if is_search_due && !has_more {
+                self.searched = Instant::now();
+                self.search = Some(Search { heads: head::all(), ended_epoch: VersionId::ZERO });
             }
+            Ok(Step::more_if(has_more || is_search_due))
+        })
+    }
+}
+
+impl Sweep {
+    /// How long old versions can be read with the present disk space.
+    fn history(&mut self) -> Duration {
+        let is_scarce = self.node.disk().space().is_some_and(is_scarce);
+        if is_scarce && !self.was_scarce {
+            tracing::info!(
+                shard = %self.shard.id,
+                "less than {HISTORY_FREE_PERCENT} % of the disk is free: versions older than an hour are deleted"
+            );
         }
+        self.was_scarce = is_scarce;
+        if is_scarce { self.retention.history.min(HISTORY_LOW_DISK) } else { self.retention.history }
+    }
+
+    /// Deletes the next old versions. Returns whether there are more.
+    async fn forget_versions(&mut self, seeks_collections: bool) -> Result<bool, Refused> {
+        let history = self.history();
+        let Self { node, shard, retention, .. } = &*self;
+        let readable = earlier(Scn::at_millis(node.clock().now_ms()), history);
+        let before = shard.state.progress().complete_before(earlier(readable, retention.read));
+        let version = shard.state.catalog().version;
+        let rows = shard.state.store();
+        let next = rows.read(move |rows| {
+            let known = horizon::read::<read::Error>(rows)?;
+            let next = match read::next_entries(rows, known.deleted, before, FORGET_STEP)? {
+                // The deletion of a collection has no feed entry, and on a quiet shard none follows.
+                None if seeks_collections => {
+                    let deletion = catalog::next_deletion::<read::Error>(rows, version, (known.deleted, before))?;
+                    deletion.filter(|(scn, _)| *scn < before).map(|(up_to, _)| NextEntries { up_to, more: true })
+                }
+                next => next,
+            };
+            Ok((known, next))
+        });
+        let (known, next) = next.await.map_err(|error: read::Error| storage_problem(&error))?;
+        let Some(NextEntries { up_to, more }) = next else { return Ok(false) };
+        let horizon = Horizon { readable: known.readable.max(readable), deleted: up_to };
+        node.propose(shard, Effect::Forget(horizon)).await?;
+        Ok(more)
+    }
+
+    /// Deletes the next documents of a deleted collection, once nobody can read them as of an earlier moment. After those, it deletes
+    /// the changes of epochs that have ended. Returns `None` if nothing was left.
+    async fn forget_unused(&self, search: Search) -> Result<Option<Search>, Refused> {
+        let catalog = self.shard.state.catalog();
+        let rows = self.shard.state.store();
+        let next = rows.read(move |rows| {
+            let Search { heads, ended_epoch } = search;
+            let horizon = horizon::read::<read::Error>(rows)?.deleted;
+            if let Some((collection, key)) = read::first_of_deleted_collection(rows, &catalog, horizon, heads.clone())?
+            {
+                let heads = heads.starting_at(head::key(collection, &key));
+                let effect = match catalog.format >= Format::TRANSACTIONS {
+                    true => Effect::ForgetCollectionFrom(collection, key),
+                    false => Effect::ForgetCollection(collection),
+                };
+                return Ok(Some((effect, Search { heads, ended_epoch })));
+            }
+            let end = read::unused_epoch(rows, &catalog, horizon, ended_epoch)?;
+            Ok(end.map(|end| (Effect::ForgetEpoch(end), Search { heads, ended_epoch: end })))
+        });
+        let Some((effect, rest)) = next.await.map_err(|error: read::Error| storage_problem(&error))? else {
+            return Ok(None);
+        };
+        self.node.propose(&self.shard, effect).await?;
+        Ok(Some(rest))
     }
 }
 
 fn is_scarce(DiskSpace { free, total }: DiskSpace) -> bool {
     free < total / 100 * HISTORY_FREE_PERCENT
-}
-
-/// Deletes the changes of epochs that have ended. Also deletes the documents of deleted collections, once nobody can read
-/// them any more, not even as of an earlier moment.
-async fn forget_unused(node: &Node, shard: &Shard) -> Result<(), read::Error> {
-    // Until a compaction, a scan must skip each deleted row. So the search continues where it has stopped.
-    let (mut heads, mut ended) = (head::all(), VersionId::ZERO);
-    loop {
-        let (rows, catalog) = (shard.state.store(), shard.state.catalog());
-        let horizon = rows.read(horizon::read::<read::Error>).await?.deleted;
-        let (known, rest) = (Arc::clone(&catalog), heads.clone());
-        let effect = match rows.read(move |rows| read::first_of_deleted_collection(rows, &known, horizon, rest)).await?
-        {
-            Some((collection, key)) => {
-                heads = heads.starting_at(head::key(collection, &key));
-                match catalog.format >= Format::TRANSACTIONS {
-                    true => Effect::ForgetCollectionFrom(collection, key),
-                    false => Effect::ForgetCollection(collection),
-                }
-            }
-            None => match rows.read(move |rows| read::unused_epoch(rows, &catalog, horizon, ended)).await? {
-                Some(end) => {
-                    ended = end;
-                    Effect::ForgetEpoch(end)
-                }
-                None => return Ok(()),
-            },
-        };
-        if let Err(refused) = node.propose(shard, effect).await {
-            tracing::debug!(shard = %shard.id, ?refused, "rows that nobody needs were not deleted; trying again later");
-            return Ok(());
-        }
-    }
-}
-
-/// Deletes the next old versions. Returns whether there are more.
-async fn forget(
-    node: &Node,
-    shard: &Shard,
-    history: Duration,
-    read: Duration,
-    seeks_collections: bool,
-) -> Result<bool, read::Error> {
-    let ago = |time: Duration| {
-        Scn::at_millis(node.clock().now_ms().saturating_sub(u64::try_from(time.as_millis()).unwrap_or(u64::MAX)))
-    };
-    let rows = shard.state.store();
-    let before = shard.state.progress().complete_before(ago(history.saturating_add(read)));
-    let known = rows.read(horizon::read::<read::Error>).await?;
-    let next = match rows.read(move |rows| read::next_entries(rows, known.deleted, before, FORGET_STEP)).await? {
-        // The deletion of a collection has no feed entry, and on a quiet shard none follows.
-        None if seeks_collections => {
-            let version = shard.state.catalog().version;
-            let deletion = rows
-                .read(move |rows| catalog::next_deletion::<read::Error>(rows, version, (known.deleted, before)))
-                .await?;
-            deletion.filter(|(scn, _)| *scn < before).map(|(up_to, _)| NextEntries { up_to, more: true })
-        }
-        next => next,
-    };
-    let Some(NextEntries { up_to, more }) = next else { return Ok(false) };
-    let horizon = Horizon { readable: known.readable.max(ago(history)), deleted: up_to };
-    if let Err(refused) = node.propose(shard, Effect::Forget(horizon)).await {
-        tracing::debug!(shard = %shard.id, ?refused, "old versions were not deleted; trying again");
-        return Ok(false);
-    }
-    Ok(more)
 }

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::node::maintenance::{Duty, Job, RunsOn, Schedule, Step};
 use futures::future::BoxFuture;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
-use skerry_model::{CollectionName, DocumentKey, Epoch, VersionId};
-use tokio::time::sleep;
+use skerry_model::{CollectionName, DocumentKey, Epoch, ShardId, VersionId};
 
 use super::LifecycleService;
 use super::limits::ERASURE_POLL;
@@ -101,50 +101,22 @@ impl LifecycleService {
         })
     }
 
-    /// Finishes the erasures that a link or a restore has brought, or whose request was interrupted.
-    pub(super) async fn follow_erasures(self) {
-        let mut finished = BTreeMap::new();
-        loop {
-            sleep(ERASURE_POLL).await;
-            // A failed read is logged where it happens.
-            let Ok(newest) = self.newest_erasures().await else { continue };
-            for shard in self.node.shards().iter().filter(|shard| shard.raft.is_leader()) {
-                let state = (newest.clone(), shard.state.catalog().archive.clone());
-                if newest.iter().any(|version| *version > VersionId::ZERO) && finished.get(&shard.id) != Some(&state) {
-                    match self.finish_erasures(shard).await {
-                        Ok(()) => drop(finished.insert(shard.id, state)),
-                        Err(problem) => {
-                            tracing::debug!(shard = %shard.id, %problem, "an erasure is unfinished; trying again")
-                        }
-                    }
-                }
-            }
-        }
+    pub(super) fn finish_erasures_later(&self) -> BoxFuture<'static, ()> {
+        let schedule = Schedule { duty: Duty::FinishErasures, runs_on: RunsOn::EveryNode, pause: ERASURE_POLL };
+        let service = self.clone();
+        self.node.maintain(schedule, move || Finishing { service: service.clone(), finished: BTreeMap::new() })
     }
 
-    /// Erases the documents that have a marker in the archive, but whose erasure the shard has lost.
-    pub(super) async fn repeat_lost_erasures(self, shard: Arc<Shard>) {
-        let mut checked = None;
-        loop {
-            let archive = shard.state.catalog().archive.clone();
-            if archive != checked && shard.raft.is_leader() {
-                let repeated = async {
-                    self.node.local_read_index(&shard).await?;
-                    for ids in self.archive.lost_erasures(&shard).await? {
-                        self.erase_here(&shard, ErasureScope::Document, &ids).await?;
-                        tracing::info!(shard = %shard.id, documents = ids.len(), "erased again, as the archive demands");
-                    }
-                    Ok::<_, Refused>(())
-                };
-                match repeated.await {
-                    Ok(()) => checked = archive,
-                    Err(refused) => {
-                        tracing::debug!(shard = %shard.id, ?refused, "the erasures of the archive are unchecked; trying again")
-                    }
-                }
-            }
-            sleep(ERASURE_POLL).await;
-        }
+    pub(super) fn repeat_lost_erasures(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
+        let schedule =
+            Schedule { duty: Duty::RepeatErasures, runs_on: RunsOn::Leader(Arc::clone(shard)), pause: ERASURE_POLL };
+        let service = self.clone();
+        let shard = Arc::clone(shard);
+        self.node.maintain(schedule, move || Repeating {
+            service: service.clone(),
+            shard: Arc::clone(&shard),
+            checked: None,
+        })
     }
 
     /// For each shard, the last one that no intent can precede.
@@ -190,5 +162,66 @@ impl LifecycleService {
             self.node.log(shard, RepeatableEffect::DiscardWork(ids)).await?;
         }
         self.links.discard_erased(shard).await
+    }
+}
+
+/// Works on the shards that this node leads. Each of them can have copies of what any shard has erased.
+struct Finishing {
+    service: LifecycleService,
+    finished: BTreeMap<ShardId, Erased>,
+}
+
+/// All that decides whether a shard has work.
+#[derive(PartialEq, Eq)]
+struct Erased {
+    /// The last erasure of each shard.
+    newest: Vec<VersionId>,
+    archive: Option<String>,
+}
+
+impl Job for Finishing {
+    fn step(&mut self) -> BoxFuture<'_, Result<Step, Refused>> {
+        Box::pin(async move {
+            let newest = self.service.newest_erasures().await?;
+            let mut outcome = Ok(Step::Done);
+            for shard in self.service.node.shards().iter().filter(|shard| shard.raft.is_leader()) {
+                let erased = Erased { newest: newest.clone(), archive: shard.state.catalog().archive.clone() };
+                if newest.iter().any(|version| *version > VersionId::ZERO)
+                    && self.finished.get(&shard.id) != Some(&erased)
+                {
+                    match self.service.finish_erasures(shard).await {
+                        Ok(()) => drop(self.finished.insert(shard.id, erased)),
+                        Err(problem) => outcome = Err(problem.into()),
+                    }
+                }
+            }
+            outcome
+        })
+    }
+}
+
+/// Erases the documents that have a marker in the archive, but whose erasure the shard has lost.
+struct Repeating {
+    service: LifecycleService,
+    shard: Arc<Shard>,
+    /// The archive whose markers the shard has.
+    checked: Option<String>,
+}
+
+impl Job for Repeating {
+    fn step(&mut self) -> BoxFuture<'_, Result<Step, Refused>> {
+        Box::pin(async move {
+            let Self { service, shard, checked } = self;
+            let archive = shard.state.catalog().archive.clone();
+            if archive != *checked {
+                service.node.local_read_index(shard).await?;
+                for ids in service.archive.lost_erasures(shard).await? {
+                    service.erase_here(shard, ErasureScope::Document, &ids).await?;
+                    tracing::info!(shard = %shard.id, documents = ids.len(), "erased again, as the archive demands");
+                }
+                *checked = archive;
+            }
+            Ok(Step::Done)
+        })
     }
 }

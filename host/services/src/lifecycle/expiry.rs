@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::node::maintenance::{Duty, Job, Round, RunsOn, Schedule, Step};
+use futures::future::BoxFuture;
 use serde_json::json;
 use skerry_api::lifecycle::{ExpiryRule, ExpiryStatus};
 use skerry_api::priority::PRIORITIES;
@@ -11,7 +13,6 @@ use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Conditions, Match};
 use skerry_model::{CollectionId, CollectionName};
 use skerry_query::{Find, FoundPage, Query};
-use tokio::time::sleep;
 
 use super::LifecycleService;
 use super::limits::{EXPIRY_PAUSE_MAX, EXPIRY_SECONDS_MAX, EXPIRY_STEP, PAUSE_MIN};
@@ -58,54 +59,47 @@ impl LifecycleService {
         self.node.take_step(SettingStep::SetExpiry { name, expiry }.into(), &Conditions::default()).await
     }
 
-    pub(super) async fn delete_expired(self, shard: Arc<Shard>) {
-        loop {
-            sleep(self.retention().history.clamp(PAUSE_MIN, EXPIRY_PAUSE_MAX)).await;
-            let catalog = shard.state.catalog();
-            for (name, known) in catalog.collections() {
-                if let Some(expiry) = catalog.active_expiry(name, self.node.timeline())
-                    && let Err(Refused::Problem(problem)) = self.expire(&shard, (name, known.id), expiry).await
-                {
-                    tracing::warn!(collection = %name, %problem, "not all expired documents were deleted; trying again later");
-                }
-            }
-        }
+    pub(super) fn delete_expired(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
+        let pause = self.retention().history.clamp(PAUSE_MIN, EXPIRY_PAUSE_MAX);
+        let schedule = Schedule { duty: Duty::Expire, runs_on: RunsOn::Leader(Arc::clone(shard)), pause };
+        let service = self.clone();
+        let shard = Arc::clone(shard);
+        self.node.maintain(schedule, move || Expiring {
+            service: service.clone(),
+            shard: Arc::clone(&shard),
+            round: Round::default(),
+        })
     }
 
-    async fn expire(
-        &self,
-        shard: &Arc<Shard>,
-        (name, id): (&CollectionName, CollectionId),
-        expiry: &Expiry,
-    ) -> Result<(), Refused> {
-        let deadline = rule_of(expiry).at(self.node.clock().now_ms())?;
+    /// Deletes the expired documents of one page. Returns the cursor of the next page.
+    async fn expire(&self, shard: &Arc<Shard>, cursor: ExpiryCursor) -> Result<Option<ExpiryCursor>, Refused> {
+        let ExpiryCursor { name, id, expiry, now_ms, page } = &cursor;
+        let deadline = rule_of(expiry).at(*now_ms)?;
         let field = || [expiry.field.clone()];
         let mut find =
             Find::matching(json!({ &expiry.field: deadline.range() })).sort(field()).fields(field()).limit(EXPIRY_STEP);
-        // A wrong clock is among the reasons not to lead.
-        while shard.raft.is_leader() && !self.node.must_not_lead() {
-            let page = self.find_in(shard, id, Query::new(name, &find)?).await?;
-            let expired = page.documents.into_iter().filter(|found| deadline.has_passed(&found.view) == Some(true));
-            let etags: BTreeMap<_, _> = expired.map(|found| ((id, found.key), found.etag)).collect();
-            let (ids, name, expiry) = (Vec::from_iter(etags.keys().cloned()), name.clone(), expiry.clone());
-            let delete = move |loader: &mut Loader, id: &DocumentId, collection: &Collection| {
-                if loader.context.catalog.active_expiry(&name, loader.context.timeline) != Some(&expiry) {
-                    return Err(Problem::new(ProblemKind::PreconditionFailed, "the expiry has changed"));
-                }
-                let unchanged =
-                    Conditions { if_match: Some(Match::Tags(vec![etags[id].clone()])), if_none_match: None };
-                let deleted = loader
-                    .load(id)
-                    .and_then(|it| removal::expire((&loader.rows, &loader.context), collection, it, &unchanged));
-                Ok(deleted
-                    .inspect_err(|problem| tracing::warn!(key = %id.1, %problem, "a document cannot expire"))
-                    .unwrap_or(None))
-            };
-            PRIORITIES.in_background(self.documents.rewrite(shard, &ids, Arc::new(delete))).await?;
-            let Some(cursor) = page.cursor else { break };
-            find.cursor = Some(cursor);
-        }
-        Ok(())
+        find.cursor.clone_from(page);
+        let page = self.find_in(shard, *id, Query::new(name, &find)?).await?;
+        let expired = page.documents.into_iter().filter(|found| deadline.has_passed(&found.view) == Some(true));
+        let etags: BTreeMap<_, _> = expired.map(|found| ((*id, found.key), found.etag)).collect();
+        let ids = Vec::from_iter(etags.keys().cloned());
+        let name = name.clone();
+        let expiry = expiry.clone();
+        let delete = move |loader: &mut Loader, id: &DocumentId, collection: &Collection| {
+            if loader.context.catalog.active_expiry(&name, loader.context.timeline) != Some(&expiry) {
+                // The next round follows the new expiry.
+                return Ok(None);
+            }
+            let unchanged = Conditions { if_match: Some(Match::Tags(vec![etags[id].clone()])), if_none_match: None };
+            let deleted = loader
+                .load(id)
+                .and_then(|it| removal::expire((&loader.rows, &loader.context), collection, it, &unchanged));
+            Ok(deleted
+                .inspect_err(|problem| tracing::warn!(key = %id.1, %problem, "a document cannot expire"))
+                .unwrap_or(None))
+        };
+        PRIORITIES.in_background(self.documents.rewrite(shard, &ids, Arc::new(delete))).await?;
+        Ok(page.cursor.map(|next| ExpiryCursor { page: Some(next), ..cursor }))
     }
 
     async fn find_in(&self, shard: &Shard, id: CollectionId, query: Query) -> Result<FoundPage, Problem> {
@@ -118,6 +112,49 @@ impl LifecycleService {
             reader.finish(None).into_page()
         };
         self.read_aside(|_| Ok(find())).await?
+    }
+}
+
+struct Expiring {
+    service: LifecycleService,
+    shard: Arc<Shard>,
+    round: Round<ExpiryCursor>,
+}
+
+struct ExpiryCursor {
+    name: CollectionName,
+    id: CollectionId,
+    expiry: Expiry,
+    /// When the round began. All pages must have the same filter.
+    now_ms: u64,
+    page: Option<String>,
+}
+
+impl Job for Expiring {
+    fn step(&mut self) -> BoxFuture<'_, Result<Step, Refused>> {
+        Box::pin(async move {
+            let catalog = self.shard.state.catalog();
+            let timeline = self.service.node.timeline();
+            let now_ms = self.service.node.clock().now_ms();
+            let all = || {
+                catalog.collections().filter_map(|(name, known)| {
+                    let expiry = catalog.active_expiry(name, timeline)?.clone();
+                    Some(ExpiryCursor { name: name.clone(), id: known.id, expiry, now_ms, page: None })
+                })
+            };
+            if let Some(cursor) = self.round.next(all) {
+                let is_current = catalog.active_expiry(&cursor.name, timeline) == Some(&cursor.expiry);
+                let next = if is_current { self.service.expire(&self.shard, cursor).await } else { Ok(None) };
+                if self.round.advance(next)? == Step::More {
+                    return Ok(Step::More);
+                }
+            }
+            let paused =
+                catalog.collections().find_map(|(name, _)| Some((name, catalog.expiry_pause(name, timeline)?)));
+            Ok(paused.map_or(Step::Done, |(name, why)| {
+                Step::Waits(format!("the expiry of {name} is paused, because {why}"))
+            }))
+        })
     }
 }
 

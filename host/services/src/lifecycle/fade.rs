@@ -3,12 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use crate::node::maintenance::{Duty, Job, Round, RunsOn, Schedule, Step};
+use futures::future::BoxFuture;
 use skerry_model::policy::{EngineKind, Policy};
 use skerry_model::problem::ProblemKind;
-use skerry_model::{DocumentKey, Scn};
+use skerry_model::{CollectionId, DocumentKey, Scn};
 use skerry_store::{Direction, KeyRange};
-use tokio::time::sleep;
 
 use super::LifecycleService;
 use super::limits::{FADING_PAUSE_MAX, PAUSE_MIN};
@@ -24,59 +26,93 @@ use crate::shard::keys::head;
 use crate::shard::read::{self, Deleted, StoredHead};
 use crate::shard::transaction::earlier;
 
-impl LifecycleService {
-    pub(super) async fn fade_removed_values(self, shard: Arc<Shard>) {
-        let window = self.retention().history.max(self.retention().rejoin_window);
-        // For each collection, the SCN up to which no removal is left.
-        let mut faded = BTreeMap::new();
-        loop {
-            sleep(window.clamp(PAUSE_MIN, FADING_PAUSE_MAX)).await;
-            let (catalog, up_to) = (shard.state.catalog(), earlier(Scn::at_millis(self.node.clock().now_ms()), window));
-            let may_fade = shard.raft.is_leader() && !self.node.must_not_lead() && catalog.format >= Format::SELECTORS;
-            for (name, known) in catalog.collections().filter(|_| may_fade) {
-                let may_renew = known.shared().is_none()
-                    || (catalog.may_renew(known) && catalog.links.check_restored(self.node.timeline()).is_ok());
-                if !may_renew || known.policy == Policy::Json || catalog.engine(&known.policy) != EngineKind::Json {
-                    continue;
-                }
-                let after = faded.entry(known.id).or_insert(Scn::ZERO);
-                match self.fade(&shard, known, (*after, up_to)).await {
-                    Ok(()) => *after = up_to,
-                    Err(refused) => {
-                        tracing::debug!(collection = %name, ?refused, "removed values remain; trying again later")
-                    }
-                }
-            }
-        }
-    }
+struct Fading {
+    service: LifecycleService,
+    shard: Arc<Shard>,
+    window: Duration,
+    round: Round<FadeCursor>,
+    /// For each collection, the SCN up to which no removal is left.
+    faded: BTreeMap<CollectionId, Scn>,
+}
 
-    async fn fade(
-        &self,
-        shard: &Arc<Shard>,
-        collection: &Collection,
-        span @ (_, up_to): (Scn, Scn),
-    ) -> Result<(), Refused> {
+struct FadeCursor {
+    collection: Collection,
+    heads: KeyRange,
+    /// The removals up to this SCN are old enough.
+    up_to: Scn,
+    /// Whether all documents before `heads` have faded.
+    is_complete: bool,
+}
+
+impl Job for Fading {
+    fn step(&mut self) -> BoxFuture<'_, Result<Step, Refused>> {
+        Box::pin(async move {
+            let node = &self.service.node;
+            let catalog = self.shard.state.catalog();
+            let up_to = earlier(Scn::at_millis(node.clock().now_ms()), self.window);
+            let may_fade = |known: &&Collection| {
+                let may_renew = known.shared().is_none()
+                    || (catalog.may_renew(known) && catalog.links.check_restored(node.timeline()).is_ok());
+                let has_history = known.policy != Policy::Json && catalog.engine(&known.policy) == EngineKind::Json;
+                may_renew && has_history && catalog.format >= Format::SELECTORS
+            };
+            let cursor = |known: &Collection| FadeCursor {
+                collection: known.clone(),
+                heads: head::range(known.id, ""),
+                up_to,
+                is_complete: true,
+            };
+            let all = || catalog.collections().map(|(_, known)| known).filter(may_fade).map(cursor);
+            let Some(cursor) = self.round.next(all) else { return Ok(Step::Done) };
+            let next = self.fade(cursor).await;
+            self.round.advance(next)
+        })
+    }
+}
+
+impl Fading {
+    async fn fade(&mut self, cursor: FadeCursor) -> Result<Option<FadeCursor>, Refused> {
+        let FadeCursor { collection, heads, up_to, mut is_complete } = cursor;
+        let span = (self.faded.get(&collection.id).copied().unwrap_or(Scn::ZERO), up_to);
+        let shard = Arc::clone(&self.shard);
+        let settings = collection.clone();
+        let (keys, rest) =
+            self.service.read_aside(move |service| service.with_removed_values(&shard, &settings, heads, span)).await?;
         let fade = Arc::new(move |loader: &mut Loader, id: &DocumentId, collection: &Collection| {
             let working = loader.load(id)?;
             removal::fade((&loader.rows, &loader.context), collection, working, up_to)
         });
-        let (mut rest, mut result) = (Some(head::range(collection.id, "")), Ok(()));
-        while let Some(range) = rest {
-            let (own, settings) = (Arc::clone(shard), collection.clone());
-            let (keys, next) =
-                self.read_aside(move |service| service.with_removed_values(&own, &settings, range, span)).await?;
-            rest = next;
-            for key in keys {
-                match self.documents.rewrite(shard, &[(collection.id, key.clone())], fade.clone()).await {
-                    Err(Refused::Problem(problem)) if problem.kind != ProblemKind::Unavailable => {
-                        tracing::warn!(%key, %problem, "a document keeps its removed values");
-                        result = Err(Refused::Problem(problem));
-                    }
-                    faded => drop(faded?),
+        for key in keys {
+            match self.service.documents.rewrite(&self.shard, &[(collection.id, key.clone())], fade.clone()).await {
+                Err(Refused::Problem(problem)) if problem.kind != ProblemKind::Unavailable => {
+                    tracing::warn!(%key, %problem, "a document keeps its removed values");
+                    self.round.fail(Refused::Problem(problem));
+                    is_complete = false;
                 }
+                faded => drop(faded?),
             }
         }
-        result
+        if rest.is_none() && is_complete {
+            self.faded.insert(collection.id, up_to);
+        }
+        Ok(rest.map(|heads| FadeCursor { collection, heads, up_to, is_complete }))
+    }
+}
+
+impl LifecycleService {
+    pub(super) fn fade_removed_values(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
+        let window = self.retention().history.max(self.retention().rejoin_window);
+        let pause = window.clamp(PAUSE_MIN, FADING_PAUSE_MAX);
+        let schedule = Schedule { duty: Duty::Fade, runs_on: RunsOn::Leader(Arc::clone(shard)), pause };
+        let service = self.clone();
+        let shard = Arc::clone(shard);
+        self.node.maintain(schedule, move || Fading {
+            service: service.clone(),
+            shard: Arc::clone(&shard),
+            window,
+            round: Round::default(),
+            faded: BTreeMap::new(),
+        })
     }
 
     /// Looks at the first heads of a range whose documents have changed between two SCNs. Also returns the rest of the range.

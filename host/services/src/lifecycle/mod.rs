@@ -16,8 +16,6 @@ mod scrub;
 mod sizes;
 mod status;
 
-use std::sync::Arc;
-
 use futures::future::BoxFuture;
 use skerry_model::problem::Problem;
 
@@ -34,7 +32,7 @@ use crate::queries::QueryService;
 use crate::shard::read;
 use crate::sync::SyncService;
 
-/// Has no state of its own.
+/// Erases documents, deletes expired ones, and lets removed values fade.
 #[derive(Clone)]
 pub struct LifecycleService {
     pub node: Node,
@@ -47,15 +45,12 @@ pub struct LifecycleService {
 }
 
 impl LifecycleService {
-    /// The background tasks of a node. They run until it stops.
+    /// The maintenance jobs of a node. They run until it stops.
     #[must_use]
     pub fn duties(&self) -> Vec<BoxFuture<'static, ()>> {
-        let mut all: Vec<BoxFuture<'static, ()>> =
-            vec![Box::pin(self.clone().follow_erasures()), Box::pin(self.clone().scrub_files())];
+        let mut all = vec![self.finish_erasures_later(), self.scrub_files()];
         for shard in self.node.shards() {
-            all.push(Box::pin(self.clone().repeat_lost_erasures(Arc::clone(shard))));
-            all.push(Box::pin(self.clone().delete_expired(Arc::clone(shard))));
-            all.push(Box::pin(self.clone().fade_removed_values(Arc::clone(shard))));
+            all.extend([self.repeat_lost_erasures(shard), self.delete_expired(shard), self.fade_removed_values(shard)]);
         }
         all
     }

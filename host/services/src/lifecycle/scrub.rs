@@ -1,11 +1,14 @@
 //! Rewrites this node's files once garbage collection has deleted the rows of erased content.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use crate::node::maintenance::{Duty, Job, RunsOn, Schedule, Step};
+use crate::node::refused::Refused;
+use futures::future::BoxFuture;
 use skerry_model::problem::Problem;
 use skerry_model::{NodeId, Scn, Timeline, VersionId};
 use skerry_store::{Direction, Limit, OrderedStore};
-use tokio::time::sleep;
 
 use super::LifecycleService;
 use super::limits::{ERASURE_POLL, SCRUB_REST_MAX, SCRUB_RETRY_MAX};
@@ -17,37 +20,67 @@ use crate::shard::keys::{answer, erasure, horizon};
 use crate::shard::log_effect::RepeatableEffect;
 use crate::shard::read::{self, Error};
 
-impl LifecycleService {
-    pub(super) async fn scrub_files(self) {
-        let (node, timeline) = (self.node.id(), self.node.timeline());
-        loop {
-            sleep(ERASURE_POLL).await;
+struct Scrubbing {
+    service: LifecycleService,
+    rest: Duration,
+}
+
+/// How an attempt to scrub has ended.
+enum Scrubbed {
+    Done,
+    /// A response under an idempotency key has the content. It is deleted after a day, and `erase status` says so.
+    NotDue,
+    Hindered,
+}
+
+impl Job for Scrubbing {
+    fn step(&mut self) -> BoxFuture<'_, Result<Step, Refused>> {
+        Box::pin(async move {
+            let Self { service, rest } = self;
+            let node = service.node.id();
+            let timeline = service.node.timeline();
+            *rest = Duration::ZERO;
             let mut due = Vec::new();
-            for shard in self.node.shards().iter().filter(|shard| shard.state.catalog().format >= Format::SELECTORS) {
-                match shard.state.store().read(move |rows| collected(rows, node, timeline)).await {
-                    Ok(version) => due.extend(version.map(|version| (shard, version))),
-                    Err(error) => tracing::warn!(%error, "the erasures cannot be read"),
-                }
+            for shard in service.node.shards().iter().filter(|shard| shard.state.catalog().format >= Format::SELECTORS)
+            {
+                let version = shard.state.store().read(move |rows| collected(rows, node, timeline)).await;
+                due.extend(version.map_err(|error| storage_problem(&error))?.map(|version| (shard, version)));
             }
             if due.is_empty() {
-                continue;
+                return Ok(Step::Done);
             }
-            let is_done = self.scrub(&due).await.unwrap_or_else(|problem| {
-                tracing::warn!(%problem, "erased content is still in the files of this node; trying again later");
-                false
-            });
-            sleep(self.retention().history.min(if is_done { SCRUB_REST_MAX } else { SCRUB_RETRY_MAX })).await;
-        }
+            let scrubbed = service.scrub(&due).await;
+            let is_done = matches!(scrubbed, Ok(Scrubbed::Done));
+            *rest = service.retention().history.min(if is_done { SCRUB_REST_MAX } else { SCRUB_RETRY_MAX });
+            Ok(match scrubbed? {
+                Scrubbed::Done | Scrubbed::NotDue => Step::Done,
+                Scrubbed::Hindered => {
+                    Step::Waits("a snapshot or a lack of disk space keeps erased content in the files".to_owned())
+                }
+            })
+        })
     }
 
-    /// Any shard can have the content, in stranded work or in the answer to a transaction. Returns `false` if it must wait.
-    async fn scrub(&self, due: &[(&Arc<Shard>, VersionId)]) -> Result<bool, Problem> {
+    fn rest(&self) -> Duration {
+        self.rest
+    }
+}
+
+impl LifecycleService {
+    pub(super) fn scrub_files(&self) -> BoxFuture<'static, ()> {
+        let schedule = Schedule { duty: Duty::Scrub, runs_on: RunsOn::EveryNode, pause: ERASURE_POLL };
+        let service = self.clone();
+        self.node.maintain(schedule, move || Scrubbing { service: service.clone(), rest: Duration::ZERO })
+    }
+
+    /// Any shard can have the content, in stranded work or in the answer to a transaction.
+    async fn scrub(&self, due: &[(&Arc<Shard>, VersionId)]) -> Result<Scrubbed, Problem> {
         let last = due.iter().map(|(_, version)| version.scn).max().unwrap_or_default();
         for shard in self.node.shards() {
             self.node.read_index(shard).await?;
             self.discard_erased_work(shard).await?;
             if self.has_answers_with_erased(shard, last).await? {
-                return Ok(false);
+                return Ok(Scrubbed::NotDue);
             }
         }
         let applied = Vec::from_iter(self.node.shards().iter().map(|shard| shard.state.progress().index));
@@ -57,8 +90,7 @@ impl LifecycleService {
             self.archive.archive_all(Scn::from_bits(newest.bits() + 1)).await?;
         }
         if !self.node.scrub(&applied).await.map_err(|error| storage_problem(&error.into()))? {
-            tracing::info!("a snapshot or a lack of disk space keeps erased content in the files; trying again later");
-            return Ok(false);
+            return Ok(Scrubbed::Hindered);
         }
         for (shard, up_to) in due {
             self.node
@@ -68,7 +100,7 @@ impl LifecycleService {
                 )
                 .await?;
         }
-        Ok(true)
+        Ok(Scrubbed::Done)
     }
 
     /// Whether an answer that is kept under an idempotency key shows content which was erased up to an SCN.

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use crate::node::maintenance::{Duty, Job, Round, RunsOn, Schedule, Step};
+use futures::future::BoxFuture;
 use skerry_model::engine::state;
 use skerry_model::policy::{EngineKind, Policy};
 use skerry_model::problem::Problem;
 use skerry_model::request::Address;
-use skerry_model::{CollectionId, CollectionName, DocumentKey, Epoch, Scn};
+use skerry_model::{CollectionName, DocumentKey, Epoch, Scn};
 use skerry_store::{Direction, KeyRange, OrderedStore};
-use tokio::time::sleep;
 
 use super::LinkService;
 use super::limits::{LINK_POLL, PURGED_EVERY};
@@ -73,45 +74,66 @@ impl LinkService {
 
     /// Purges the documents that were deleted before the `window`, while this node leads the shard. Runs until the node stops.
     pub async fn purge_deleted(self, shard: Arc<Shard>, window: Duration) {
-        self.until_linked().await;
-        loop {
-            sleep(window.clamp(LINK_POLL, PURGED_EVERY)).await;
-            let (catalog, before) =
-                (shard.state.catalog(), earlier(Scn::at_millis(self.node.clock().now_ms()), window));
-            if !shard.raft.is_leader() || catalog.links.check_restored(self.node.timeline()).is_err() {
-                continue;
-            }
-            for (name, known) in catalog.collections().filter(|(_, known)| known.shared().is_some()) {
-                // A counter needs its old sums to subtract them from late increments.
-                if catalog.may_renew(known)
-                    && !matches!(known.policy, Policy::Strict | Policy::Counter)
-                    && let Err(refused) =
-                        self.purge(&shard, (name, known.id, catalog.engine(&known.policy)), before).await
-                {
-                    tracing::debug!(collection = %name, ?refused, "deleted documents were not purged; trying again later");
-                }
-            }
-        }
+        let pause = window.clamp(LINK_POLL, PURGED_EVERY);
+        let schedule = Schedule { duty: Duty::PurgeDeleted, runs_on: RunsOn::Leader(Arc::clone(&shard)), pause };
+        let node = self.node.clone();
+        let new_job =
+            move || Purge { service: self.clone(), shard: Arc::clone(&shard), window, round: Round::default() };
+        node.maintain(schedule, new_job).await;
     }
+}
 
+struct Purge {
+    service: LinkService,
+    shard: Arc<Shard>,
+    window: Duration,
+    round: Round<PurgeCursor>,
+}
+
+struct PurgeCursor {
+    collection: CollectionName,
+    engine: EngineKind,
+    heads: KeyRange,
+}
+
+impl Job for Purge {
+    fn step(&mut self) -> BoxFuture<'_, Result<Step, Refused>> {
+        Box::pin(async move {
+            let catalog = self.shard.state.catalog();
+            let all = || {
+                let shared =
+                    catalog.collections().filter(|(_, known)| known.shared().is_some() && catalog.may_renew(known));
+                // A counter needs its old sums to subtract them from late increments.
+                let purged = shared.filter(|(_, known)| !matches!(known.policy, Policy::Strict | Policy::Counter));
+                purged.map(|(name, known)| PurgeCursor {
+                    collection: name.clone(),
+                    engine: catalog.engine(&known.policy),
+                    heads: head::range(known.id, ""),
+                })
+            };
+            let Some(cursor) = self.round.next(all) else { return Ok(Step::Done) };
+            let next = self.purge(cursor).await;
+            self.round.advance(next)
+        })
+    }
+}
+
+impl Purge {
     async fn purge(
-        &self,
-        shard: &Shard,
-        (name, id, engine): (&CollectionName, CollectionId, EngineKind),
-        before: Scn,
-    ) -> Result<(), Refused> {
-        let (mut rest, mut result) = (Some(head::range(id, "")), Ok(()));
-        while let Some(range) = rest.filter(|_| shard.raft.is_leader()) {
-            let rows = shard.state.store();
-            let (keys, next) = self.read_aside(move || unpurged(&rows, engine, range, before)).await?;
-            rest = next;
-            for key in keys {
-                let at = Address { collection: name.clone(), key };
-                result = result
-                    .and(self.renew_here(shard, &at, purge_shared, move |head| is_old_tombstone(head, before)).await);
+        &mut self,
+        PurgeCursor { collection, engine, heads }: PurgeCursor,
+    ) -> Result<Option<PurgeCursor>, Refused> {
+        let before = earlier(Scn::at_millis(self.service.node.clock().now_ms()), self.window);
+        let rows = self.shard.state.store();
+        let (keys, rest) = self.service.read_aside(move || unpurged(&rows, engine, heads, before)).await?;
+        for key in keys {
+            let at = Address { collection: collection.clone(), key };
+            let is_due = move |head: &Head| is_old_tombstone(head, before);
+            if let Err(failure) = self.service.renew_here(&self.shard, &at, purge_shared, is_due).await {
+                self.round.fail(failure);
             }
         }
-        result
+        Ok(rest.map(|heads| PurgeCursor { collection, engine, heads }))
     }
 }
 

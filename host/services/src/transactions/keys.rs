@@ -216,8 +216,7 @@ impl TransactionService {
             Ok(rows.scan(&old, Limit::rows(ANSWERS_FORGOTTEN), Direction::Forward)?.len())
         });
         let count = old.await.map_err(|error: read::Error| storage_problem(&error))?;
-        // While the clocks disagree, even their median may be far ahead. A key that is kept too long does no harm.
-        if count == 0 || node.health().clock_ahead_ms.is_some() {
+        if count == 0 {
             return Ok(false);
         }
         node.propose(shard, Effect::ForgetAnswers { before }).await?;

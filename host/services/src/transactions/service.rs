@@ -15,7 +15,7 @@ use super::keys::{MarkedAnswer, Repeatable, repeat};
 use super::open::not_found;
 use super::plan::Plan;
 use super::{TransactionService, unexpected_reply};
-use crate::consensus::network::call::PeerCall;
+use crate::consensus::network::call::{PeerCall, PeerReply};
 use crate::consensus::network::message::{Lane, Response};
 use crate::consensus::network::peers;
 use crate::evaluate::etag;
@@ -190,7 +190,12 @@ impl TransactionService {
             let detail = format!("node {} keeps this transaction, but does not answer: begin a new one", id.node);
             Problem::unavailable(outcome, detail)
         };
-        match node.peers().ask(id.node, Lane::Bulk, ShardId::new(0), request, OPEN_FORWARD_TIMEOUT).await {
+        match node
+            .peers()
+            .ask(id.node, Lane::Bulk, ShardId::new(0), request, OPEN_FORWARD_TIMEOUT)
+            .await
+            .map(PeerReply::into_released)
+        {
             Ok(Response::Open(reply)) => *reply,
             Ok(_) => Err(unexpected_reply()),
             Err(peers::Error::Unreachable { .. }) => Err(silent(Outcome::NotProposed)),

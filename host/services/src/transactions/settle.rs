@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::node::maintenance::{Duty, Job, RunsOn, Schedule, Step};
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use skerry_model::problem::Problem;
@@ -160,25 +162,15 @@ impl TransactionService {
 
     /// Deletes the old decisions and answers of a shard while this node leads it. Runs until the node stops.
     pub async fn forget_old(self, shard: Arc<Shard>) {
-        // No decision has an earlier deadline. Searching from here skips the deleted rows.
-        let mut oldest = Scn::ZERO;
-        loop {
-            sleep(STEER_PAUSE).await;
-            while shard.raft.is_leader() {
-                let forgotten = async {
-                    let decisions = self.forget_decisions(&shard, &mut oldest).await?;
-                    Ok::<_, Refused>(self.forget_answers(&shard).await? || decisions)
-                };
-                match forgotten.await {
-                    Ok(true) => {}
-                    Ok(false) => break,
-                    Err(refused) => {
-                        tracing::debug!(shard = %shard.id, ?refused, "old decisions or answers were not deleted");
-                        break;
-                    }
-                }
-            }
-        }
+        let schedule =
+            Schedule { duty: Duty::DeleteResponses, runs_on: RunsOn::Leader(Arc::clone(&shard)), pause: STEER_PAUSE };
+        let node = self.0.node.clone();
+        node.maintain(schedule, move || Forgetting {
+            service: self.clone(),
+            shard: Arc::clone(&shard),
+            oldest: Scn::ZERO,
+        })
+        .await;
     }
 
     /// Deletes the oldest decisions whose participants have all settled. Returns whether there may be more.
@@ -209,5 +201,22 @@ impl TransactionService {
         node.propose(shard, Effect::ForgetDecisions(settled.iter().map(|decision| decision.attempt).collect())).await?;
         *oldest = last.attempt.deadline;
         Ok(more)
+    }
+}
+
+struct Forgetting {
+    service: TransactionService,
+    shard: Arc<Shard>,
+    /// No decision has an earlier deadline. Searching from here skips the deleted rows.
+    oldest: Scn,
+}
+
+impl Job for Forgetting {
+    fn step(&mut self) -> BoxFuture<'_, Result<Step, Refused>> {
+        Box::pin(async move {
+            let has_decisions = self.service.forget_decisions(&self.shard, &mut self.oldest).await?;
+            let has_answers = self.service.forget_answers(&self.shard).await?;
+            Ok(Step::more_if(has_decisions || has_answers))
+        })
     }
 }

@@ -2,6 +2,8 @@
 
 pub mod access;
 pub mod link;
+#[doc(hidden)]
+pub mod maintenance;
 pub mod plugin;
 pub mod sync;
 pub mod transaction;

@@ -27,6 +27,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use crate::maintenance::{MAINTENANCE, Maintenance};
 use axum::http::Method;
 use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use backon::{ExponentialBuilder, Retryable};
@@ -484,6 +485,18 @@ impl Client {
     /// [`Error`].
     pub async fn hot_documents(&self) -> Result<Vec<HotDocument>, Error> {
         self.send(Request::get("/v1/cluster/hot".to_owned())).await?.json()
+    }
+
+    /// The maintenance jobs that wait or fail. An older server names none.
+    ///
+    /// # Errors
+    /// [`Error`].
+    #[doc(hidden)]
+    pub async fn maintenance(&self) -> Result<Maintenance, Error> {
+        match self.send(Request::get(MAINTENANCE.to_owned())).await {
+            Err(error) if transactions::is_unknown_route(&error) => Ok(Maintenance::default()),
+            answer => answer?.json(),
+        }
     }
 
     /// Adds a node to the cluster. The Raft groups of the shards change afterwards, one step at a time.

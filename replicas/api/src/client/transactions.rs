@@ -337,7 +337,7 @@ fn is_uncertain(error: &Error) -> bool {
 
 /// Whether the same request may succeed later.
 /// A server demands the right `admin` for a route that it does not know.
-fn is_unknown_route(error: &Error) -> bool {
+pub(super) fn is_unknown_route(error: &Error) -> bool {
     let kinds = [ProblemKind::RouteNotFound, ProblemKind::MethodNotAllowed, ProblemKind::NotAllowed];
     error.problem().is_some_and(|problem| kinds.contains(&problem.kind))
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, pending};
 use futures::{SinkExt as _, StreamExt as _};
 use skerry_host::consensus::identity::Identities;
-use skerry_host::consensus::network::call::PeerCall;
+use skerry_host::consensus::network::call::{PeerCall, PeerReply};
 use skerry_host::consensus::network::hello::{Founding, Hello, HttpRoutes, PROTOCOL, Purpose, Welcome};
 use skerry_host::consensus::network::message::{Lane, Request, Response};
 use skerry_host::consensus::network::peers::{Caller, Peers};
@@ -147,10 +147,10 @@ impl Handler for Recorder {
     }
 
     fn call(&self, shard: ShardId, request: Request) -> BoxFuture<'_, Response> {
-        self.answer_call(shard, request.into())
+        Box::pin(async move { self.answer_call(shard, request.into()).await.into_released() })
     }
 
-    fn answer_call(&self, shard: ShardId, request: PeerCall) -> BoxFuture<'_, Response> {
+    fn answer_call(&self, shard: ShardId, request: PeerCall) -> BoxFuture<'_, PeerReply> {
         self.calls.send((shard, request)).unwrap();
         Box::pin(pending())
     }

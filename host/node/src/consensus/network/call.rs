@@ -1,5 +1,5 @@
 //! Every request that a node can send to another one, and how its sender treats a missing response.
-//! [`compat`](super::compat) has the form on the wire.
+//! `compat.rs` has the form on the wire.
 
 use std::sync::Arc;
 
@@ -8,8 +8,9 @@ use skerry_model::Nonce;
 use skerry_model::request::{Address, Conditions, WriteRequest};
 use skerry_model::transaction::TransactionId;
 
-use super::message::Request;
+use super::message::{Request, Response};
 use crate::messages::link::LinkRequest;
+use crate::messages::maintenance::StalledJob;
 use crate::messages::sync::PartStep;
 use crate::messages::transaction::{OpenRequest, TransactionRequest};
 use crate::shard::DocumentId;
@@ -36,6 +37,14 @@ pub enum PeerCall {
     Erase { scope: ErasureScope, documents: Vec<DocumentId> },
     /// Any node checks that it can read a store of attachments.
     ProbeStore(Box<FileStore>),
+    /// Asks any node for its maintenance jobs that wait or fail.
+    StalledJobs,
+}
+
+#[derive(Debug)]
+pub enum PeerReply {
+    Base(Response),
+    StalledJobs(Vec<StalledJob>),
 }
 
 /// For whom a leader takes a step of a transaction. The plan of each written document has the signature.
@@ -70,7 +79,7 @@ impl PeerCall {
             Self::Transaction { request, .. } => urgent(request.may_be_repeated()),
             Self::Write { .. } | Self::Open { .. } | Self::ChangeCatalog { .. } => ONCE,
             Self::Log(_) | Self::Erase { .. } => urgent(true),
-            Self::ProbeStore(_) => REPEATED,
+            Self::ProbeStore(_) | Self::StalledJobs => REPEATED,
         }
     }
 }

@@ -5,10 +5,12 @@
 //! |---|---|---|
 //! | `Log`, `Erase` | [`Request::ReadIndex`] | [`Response::Token`] |
 //! | `ProbeStore` | [`Request::ReadIndex`] | [`Response::Audited`] |
+//! | `StalledJobs` | [`Request::Health`] | [`Response::Failed`] with an addition. An older node responds with its health |
 
 use std::io;
 use std::sync::Arc;
 
+use crate::messages::maintenance::StalledJob;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use skerry_channel::authority::{Authority, Scope};
@@ -17,7 +19,7 @@ use skerry_channel::user::User;
 use skerry_model::problem::Problem;
 use skerry_model::{NodeId, Nonce, ShardId};
 
-use super::call::{PeerCall, TransactionSender};
+use super::call::{PeerCall, PeerReply, TransactionSender};
 use super::hello::refusal_of_removed;
 use super::message::{Request, Response};
 use super::wire;
@@ -55,6 +57,22 @@ struct Additions {
     erase: Option<(ErasureScope, Vec<DocumentId>)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     store: Option<Box<FileStore>>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    stalled_jobs: bool,
+}
+
+/// Without an addition, it has the bytes of a [`Reply`](super::message::Reply).
+#[derive(Serialize, Deserialize)]
+pub(super) struct ReplyFrame {
+    pub(super) id: u64,
+    response: Response,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    with: Option<ReplyAddition>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum ReplyAddition {
+    StalledJobs(Vec<StalledJob>),
 }
 
 impl Additions {
@@ -111,6 +129,10 @@ impl Additions {
                     PeerCall::Base(Request::ReadIndex)
                 }
             }
+            Request::Health if self.stalled_jobs => {
+                self.stalled_jobs = false;
+                PeerCall::StalledJobs
+            }
             request => PeerCall::Base(request),
         }
     }
@@ -156,11 +178,15 @@ impl Additions {
                 self.store = Some(store);
                 Request::ReadIndex
             }
+            PeerCall::StalledJobs => {
+                self.stalled_jobs = true;
+                Request::Health
+            }
         }
     }
 }
 
-// `encode` and `decode` are not generic, async or inlined, so only this crate compiles the codecs of all requests.
+// `encode` and `decode` are not generic, async or inlined, so only this crate compiles the codecs of all messages.
 impl CallFrame {
     pub(super) fn new(id: u64, shard: ShardId, call: PeerCall) -> Self {
         let mut with = Additions::default();
@@ -182,6 +208,55 @@ impl CallFrame {
     pub(super) fn into_call(mut self) -> Result<PeerCall, String> {
         let call = self.with.take_call(self.request);
         if self.with.are_none() { Ok(call) } else { Err("the request has an addition that does not fit it".to_owned()) }
+    }
+}
+
+impl ReplyFrame {
+    pub(super) fn new(id: u64, reply: PeerReply) -> Self {
+        match reply {
+            PeerReply::Base(response) => Self { id, response, with: None },
+            PeerReply::StalledJobs(jobs) => {
+                Self { id, response: carrier(), with: Some(ReplyAddition::StalledJobs(jobs)) }
+            }
+        }
+    }
+
+    #[inline(never)]
+    pub(super) fn encode(&self) -> Bytes {
+        wire::encode(self)
+    }
+
+    #[inline(never)]
+    pub(super) fn decode(frame: &[u8]) -> io::Result<Self> {
+        wire::decode(frame)
+    }
+
+    pub(super) fn into_reply(self) -> PeerReply {
+        match self.with {
+            Some(ReplyAddition::StalledJobs(jobs)) => PeerReply::StalledJobs(jobs),
+            None => PeerReply::Base(self.response),
+        }
+    }
+}
+
+fn carrier() -> Response {
+    Response::Failed("the response is in an addition".to_owned())
+}
+
+impl PeerReply {
+    /// The response for a caller that expects a released one.
+    #[must_use]
+    pub fn into_released(self) -> Response {
+        match self {
+            Self::Base(response) => response,
+            Self::StalledJobs(_) => carrier(),
+        }
+    }
+}
+
+impl From<Response> for PeerReply {
+    fn from(response: Response) -> Self {
+        Self::Base(response)
     }
 }
 
@@ -235,14 +310,16 @@ mod tests {
     use skerry_model::engine::Write;
 
     use super::*;
-    use crate::consensus::network::message::Call;
+    use crate::consensus::network::message::{Call, Reply};
 
     const SHARD: ShardId = ShardId::new(1);
 
     #[test]
-    fn without_additions_a_frame_has_the_bytes_of_its_call() {
+    fn without_additions_a_frame_has_the_released_bytes() {
         let frame = CallFrame::new(7, SHARD, Request::Health.into());
         assert_eq!(frame.encode(), wire::encode(&Call { id: 7, shard: SHARD, request: Request::Health }));
+        let frame = ReplyFrame::new(7, Response::HandedOver.into());
+        assert_eq!(frame.encode(), wire::encode(&Reply { id: 7, response: Response::HandedOver }));
     }
 
     #[test]

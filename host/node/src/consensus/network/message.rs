@@ -1,7 +1,6 @@
 //! The requests that nodes send each other after the Hello, and the answers.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -19,7 +18,6 @@ use skerry_model::{CatalogVersion, NodeId, Origin, PluginDigest, PluginName, Scn
 use super::raft::{
     AppendRejection, AppendRequest, HeartbeatResponse, TransferRejection, TransferRequest, VoteRequest, VoteResponse,
 };
-use super::wire;
 use crate::consensus::promises::Promise;
 use crate::consensus::snapshot;
 use crate::fusion::hot::Waits;
@@ -52,19 +50,6 @@ pub struct Reply {
     /// [`Call::id`] of the request.
     pub id: u64,
     pub response: Response,
-}
-
-// These functions are not generic, async or inlined, so only this crate compiles the codecs of all responses.
-impl Reply {
-    #[inline(never)]
-    pub(super) fn encode(&self) -> Bytes {
-        wire::encode(self)
-    }
-
-    #[inline(never)]
-    pub(super) fn decode(frame: &[u8]) -> io::Result<Self> {
-        wire::decode(frame)
-    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -13,10 +13,10 @@ use skerry_model::{NodeId, Nonce, ShardId};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, interval, timeout, timeout_at};
 
-use super::call::PeerCall;
-use super::compat::{CallFrame, is_refusal_of_removed};
+use super::call::{PeerCall, PeerReply};
+use super::compat::{CallFrame, ReplyFrame, is_refusal_of_removed};
 use super::hello::{Founding, Hello, HttpRoutes, NO_NODE, PROTOCOL, Purpose, Welcome, prove};
-use super::message::{Lane, Reply, Request, Response};
+use super::message::{Lane, Request, Response};
 use super::wire::{self, Outbox};
 use crate::consensus::divergence::Histories;
 use crate::consensus::limits::{
@@ -120,13 +120,13 @@ struct AwaitedReplies {
     sent: AtomicU64,
     /// Number of answers received.
     answered: AtomicU64,
-    replies: Mutex<BTreeMap<u64, oneshot::Sender<Response>>>,
+    replies: Mutex<BTreeMap<u64, oneshot::Sender<PeerReply>>>,
 }
 
 /// A request that was sent and waits for its answer.
 pub struct PendingReply {
     node: NodeId,
-    reply: oneshot::Receiver<Response>,
+    reply: oneshot::Receiver<PeerReply>,
     waiting: Arc<AwaitedReplies>,
     id: u64,
 }
@@ -257,7 +257,7 @@ impl Peers {
         request: Request,
         limit: Duration,
     ) -> Result<Response, Error> {
-        self.ask(node, lane, shard, request.into(), limit).await
+        self.ask(node, lane, shard, request.into(), limit).await.map(PeerReply::into_released)
     }
 
     /// Sends a call and waits for the answer.
@@ -272,13 +272,13 @@ impl Peers {
         shard: ShardId,
         call: PeerCall,
         limit: Duration,
-    ) -> Result<Response, Error> {
+    ) -> Result<PeerReply, Error> {
         let deadline = Instant::now() + limit;
         let pending = match timeout_at(deadline, self.send_call(node, lane, shard, call)).await {
             Ok(sent) => sent?,
             Err(_elapsed) => return Err(self.unreachable(node, "it took too long".to_owned())),
         };
-        pending.answer(deadline - Instant::now()).await
+        pending.receive(deadline - Instant::now()).await
     }
 
     /// Sends a request. The requests of one task on one lane arrive in the order of its calls.
@@ -513,11 +513,11 @@ async fn receive(mut reader: wire::Reader, waiting: Arc<AwaitedReplies>, silence
         tokio::select! {
             biased;
             frame = wire::read_frame(&mut reader) => {
-                let Reply { id, response } = Reply::decode(&frame?)?;
+                let frame = ReplyFrame::decode(&frame?)?;
                 heard = Instant::now();
                 waiting.answered.fetch_add(1, Ordering::Relaxed);
                 // If the caller has given up waiting, the answer is dropped.
-                let _ = waiting.replies.lock().remove(&id).map(|reply| reply.send(response));
+                let _ = waiting.replies.lock().remove(&frame.id).map(|reply| reply.send(frame.into_reply()));
             }
             _ = check.tick() => {
                 // Requests whose callers gave up count too. On a dead connection every caller gives up before `silence`
@@ -550,7 +550,11 @@ impl PendingReply {
     ///
     /// # Errors
     /// [`Error::NoAnswer`]
-    pub async fn answer(mut self, limit: Duration) -> Result<Response, Error> {
+    pub async fn answer(self, limit: Duration) -> Result<Response, Error> {
+        self.receive(limit).await.map(PeerReply::into_released)
+    }
+
+    async fn receive(mut self, limit: Duration) -> Result<PeerReply, Error> {
         let node = self.node;
         let no_answer = |reason: &str| Error::NoAnswer { node, reason: reason.to_owned() };
         match timeout(limit, &mut self.reply).await {

@@ -15,10 +15,10 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::call::PeerCall;
-use super::compat::CallFrame;
+use super::call::{PeerCall, PeerReply};
+use super::compat::{CallFrame, ReplyFrame};
 use super::hello::{Hello, HttpRoutes, Purpose, Welcome};
-use super::message::{Lane, Reply, Request, Response};
+use super::message::{Lane, Request, Response};
 use super::refusals::{Reason, Refusal, Refusals};
 use super::wire::{self, Outbox};
 use crate::consensus::divergence::{Histories, Tip};
@@ -62,13 +62,13 @@ pub trait Handler: Send + Sync + 'static {
 
     /// Answers a call other than an append.
     #[doc(hidden)]
-    fn answer_call(&self, shard: ShardId, call: PeerCall) -> BoxFuture<'_, Response> {
-        match call.into_released() {
-            Some(request) => self.call(shard, request),
-            None => {
-                Box::pin(async { Response::Failed("this node does not know the additions of format 16".to_owned()) })
+    fn answer_call(&self, shard: ShardId, call: PeerCall) -> BoxFuture<'_, PeerReply> {
+        Box::pin(async move {
+            match call.into_released() {
+                Some(request) => self.call(shard, request).await.into(),
+                None => Response::Failed("this node does not know the additions of format 16".to_owned()).into(),
             }
-        }
+        })
     }
 
     /// Answers the HTTP requests on a connection of a cache node until it ends.
@@ -293,8 +293,9 @@ async fn take_requests(
 }
 
 /// Sends a reply. If the connection has ended, the caller knows that already, so the error is ignored.
-async fn reply(replies: &Outbox, id: u64, response: Response) {
-    let _ = replies.send(Reply { id, response }.encode()).await;
+async fn reply(replies: &Outbox, id: u64, reply: impl Into<PeerReply>) {
+    let frame = ReplyFrame::new(id, reply.into()).encode();
+    let _ = replies.send(frame).await;
 }
 
 /// Passes the appends of one shard to openraft in order, several at a time. After a conflict or a higher vote openraft

@@ -3,6 +3,8 @@
 //!
 //! Both modules have the same functions. A decompression stops after `most` bytes. A *prefix* is data that both sides have, and
 //! to which the compressed data can refer.
+//!
+//! The price of ruzstd is that browsers compress their pushes more slowly, and less.
 
 #[cfg(not(target_family = "wasm"))]
 pub(crate) use self::libzstd::{compress, compress_after, decompress, decompress_after};

@@ -1,10 +1,23 @@
 //! Refused work: the stranded changes and transactions that an edge offers to the core, where others can apply or discard them.
 //!
-//! An edge sends a [`WorkReport`] as the addition of an empty pull, and gets a [`WorkFate`] for each entry. All of the work is its
+//! An edge offers a [`WorkReport`], and gets a [`WorkFate`] for each entry. All of the work is its
 //! claim: the core proves only who has sent it.
 //!
 //! Work counts once. Applying it, discarding it and the edge's own retry each consume its id in their commit, which fails if
 //! the id is consumed already. A retry names the id in the field `retries` of its change frames.
+//!
+//! 1. `Replica::next_offers` (`replicas/edge/src/replica/offers.rs`) stores a ticket for each stranded change or transaction, and the edge
+//!    offers the work.
+//! 2. `SyncService::take_report` logs it in the shard of the document that caused the refusal. `apply` counts it against its writer.
+//! 3. The core shows an entry to those who may write all its documents now (`host/services/src/documents/refused.rs`).
+//! 4. `TransactionService::apply_work` merges each write with its present document (`host/shard/src/evaluate/refused.rs`), and commits the
+//!    results as one transaction of the applier.
+//! 5. An apply and a retry consume the id in each shard that they write. A consumed id keeps a small row for good, because its edge may
+//!    return at any time.
+//! 6. The edge asks about its tickets now and then, and drops the work that was applied or discarded.
+//!
+//! The core does not keep what it refuses, because a change can build on others that the core lacks, and an edge strands some changes by
+//! itself.
 
 use std::collections::BTreeSet;
 

@@ -2,6 +2,8 @@
 //!
 //! Requests are those of `skerry_edge::requests`, so a new operation needs no change here. Calls block, and Rust never calls back.
 //! Work that can take long runs as a [`Task`], which the caller can wait for with a timeout, or cancel.
+//!
+//! Tasks take the place of UniFFI's futures, which cannot be cancelled in general, and whose callbacks arrive on foreign threads.
 
 mod attachments;
 mod failure;

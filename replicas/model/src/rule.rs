@@ -7,6 +7,20 @@
 //! 2. **The merge**: the present view and the merged one. Otherwise an edit of an order that was still open could reopen it.
 //!
 //! The caller computes all views itself. A hostile writer can choose an old base, but not its content.
+//!
+//! A rule sees one document and no clock, because an edge may lack other documents, and can lie about its time.
+//!
+//! # The path of a rule
+//!
+//! 1. `PluginService::set_rule` names the plugin in the catalog. Edges get the rules beside the catalog, and linked clusters in the shared
+//!    one.
+//! 2. An edge asks the rule before it stores a write (`replicas/edge/src/replica/rule.rs`). A rule that cannot run there lets the write pass.
+//! 3. The node that takes a request signs it (`Principal::authority`). The signature travels to the leader and into the version, where a
+//!    dry run reads it.
+//! 4. The leader judges each change and then the merge (`host/shard/src/evaluate/rule.rs`), with the same [`RuleCheck`] as edges and
+//!    simulations. A write without a signature gets 503. Changes of links, repairs and reviews are not judged.
+//! 5. The hidden fields of a change are claims that a later merge trusts. So the rule also judges the documents that they lead to
+//!    (`engine/json/transitions.rs`).
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

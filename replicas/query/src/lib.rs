@@ -6,6 +6,11 @@
 //!
 //! Invariant: an index changes the cost of a query, never its answer. Indexes only propose documents. Each document is
 //! matched and ordered by its own view.
+//!
+//! The best indexes and the scan take turns, so a bad plan cannot fail a query. A word index has an entry for each word. The entries of a
+//! search's last word are in the order of relevance, so a page of common words ends early. A rival plan intersects the entries of all
+//! words before it reads a document (`execution/intersection.rs`). [`Answer`] is a released enum, so groups travel as the only document
+//! of a page (`group/mod.rs`).
 
 mod answer;
 mod constraint;

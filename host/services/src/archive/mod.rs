@@ -30,6 +30,22 @@
 //!
 //! `log.rs` does this. `backups.rs` makes the base backups, `inventory.rs` notices lost objects, `encryption.rs` encrypts the
 //! objects, and `restore.rs` reads the archive.
+//!
+//! # The path of a restore
+//!
+//! 1. `route.rs` chooses a base backup and the segments up to the wanted moment.
+//! 2. `Archive::restore` applies them with the state machine of a running node, and checks their hashes. It erases again what the markers
+//!    name (`erasures.rs`).
+//! 3. `StoppedNode::make_sole_member` (`host/node/src/lost_quorum/mod.rs`) makes the folder a cluster of one node. `skerry recover` begins
+//!    here, with the folder of a surviving node.
+//! 4. The folder may lack acknowledged writes. So the cluster begins a new timeline, which fences off the nodes, pushes, cursors and ETags
+//!    of the old one.
+//! 5. At each edge, `Replica::follow` (`replicas/edge/src/replica/rebase/timeline.rs`) finds the changes that the core lacks, and reapplies
+//!    or strands them. An edge never returns to a timeline that it has left, so an old node cannot draw it back.
+//!
+//! The restore of collections is only a client: it reads old versions and writes the differences
+//! (`host/src/cli/restore/collection/mod.rs`). Meanwhile a fence in the catalog keeps transactions out
+//! (`host/shard/src/shard/catalog/restores.rs`).
 
 pub mod backups;
 pub mod base;

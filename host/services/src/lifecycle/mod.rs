@@ -7,6 +7,10 @@
 //! 2. The archive gets a marker, and the lists of stranded work lose their entries (`erase.rs`).
 //! 3. Garbage collection deletes the old versions after the history window.
 //! 4. Each node purges its logs and rewrites its files, and logs that it has (`scrub.rs`).
+//!
+//! Erasure, expiry, fading and purges all write through `DocumentService::rewrite`. `apply` stores the floor of an erased document, and
+//! `unless_erased` (`host/shard/src/shard/read.rs`) hides the versions below it. They stay until garbage collection, because they tell which
+//! edges with selectors have the document. An edge asks about documents of which it has only stranded changes (`sync/inquiry.rs`).
 
 mod erase;
 mod expiry;

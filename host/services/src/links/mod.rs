@@ -54,6 +54,16 @@
 //!
 //! Every question states the reader's cursor. All nodes of the source hear of it (`reports.rs`), so that each one can list the
 //! lag and wait for a majority (`majority.rs`). `host/services/src/sync/moves.rs` explains how an edge moves to another cluster.
+//!
+//! # Decisions
+//!
+//! - A link has one feed for all shards, because feeds that move apart divide transactions. The price is an empty record in each idle shard
+//!   for a batch, and that a shard without a leader stops the link.
+//! - Merged documents become ordinary versions, so edges and further clusters get them from the feed. If the epochs of a document differ,
+//!   the higher one gets copies of the late changes (`host/shard/src/evaluate/link/epochs.rs`).
+//! - A linked node is another writer after each start, because it cannot know whether its folder is an older copy. The price is one more
+//!   entry in each state that it writes.
+//! - Links use the transport of edges (`replicas/api/src/transport.rs`).
 
 mod connect;
 mod epochs;

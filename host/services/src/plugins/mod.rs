@@ -1,4 +1,17 @@
 //! Plugins of a cluster: deployment, updates of views after a change of version, and the audit of their results.
+//!
+//! # The path of a plugin
+//!
+//! 1. `PluginService::deploy` runs `LawChecker` (`plugins/runtime/src/laws.rs`) on the leader of shard 0, with cases made from live
+//!    documents and from the examples inside the component.
+//! 2. Shard 0 logs the component in chunks. Once a quorum has compiled it, one catalog step activates it.
+//! 3. `review_views` (`review.rs`) writes a new version of each document whose view changes. `watch_plugins` rolls back a plugin that
+//!    fails on too many documents, unless it is a write rule: bad input must not restore a laxer one.
+//! 4. On followers, `audit.rs` recomputes a sample of the views, and reports differences.
+//! 5. A replay raises the resolver's questions. The first write that has seen both sides records them in its annotation, and only an answer
+//!    closes one (`replicas/model/src/engine/json/questions.rs`).
+//! 6. Annotations also name the versions whose decisions a change builds on (`replicas/model/src/engine/json/reliance.rs`). After a
+//!    rollback, the review decides automatic settlements again, and `affected.rs` lists the documents that it cannot repair.
 
 mod affected;
 pub mod audit;

@@ -1,6 +1,15 @@
 //! Queries and secondary indexes. Any node answers a query from its own replicas, once they are as fresh as it demands.
 //!
 //! `shard/indexes.rs` maintains the rows of indexes, and `evaluate/query` reads them.
+//!
+//! 1. Core and edge implement `Queries` (`replicas/api/src/queries/mod.rs`), and drive the same `Execution`.
+//! 2. `apply` derives index entries from the old and the new view. So every kind of write maintains them, and a backfill cannot race with
+//!    one. The price is that the encoding of entries belongs to the format.
+//! 3. Indexes hold only the present. `QueryReader` adds the documents that have changed since its moment from the feed.
+//! 4. Lists, queries and the change feed read all shards at one cut (`Node::await_cut`), so they split no transaction.
+//! 5. A live query registers before it runs. One task reads each change once, and marks the queries that must run again.
+//! 6. Groups and counts must see each document exactly once, in constant memory. So the core freezes the index ranges, and takes the
+//!    changed documents first.
 
 mod changes;
 mod indexes;

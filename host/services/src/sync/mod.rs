@@ -1,4 +1,20 @@
 //! The core's side of sync: answers to edges, the change feed and its retention, and documents for Automerge clients.
+//!
+//! # A delivery to many edges
+//!
+//! 1. Each request takes a seat, and its work waits for a turn (`admission.rs`). The rows about its edge come from a cache
+//!    (`replicas/store/src/state_writer/hot.rs`).
+//! 2. While a pull waits, its connection hibernates without hyper's buffers (`replicas/api/src/serve/hibernation.rs`). The future of the
+//!    pull is then most of the edge's memory, so it boxes every large step.
+//! 3. A write wakes the pulls that it concerns (`watchers.rs`). Equal pulls share one read and one frame (`fan_out.rs`). A small
+//!    subscription finds its entries in a long backlog through its heads (`narrowed.rs`).
+//! 4. The answer says whether the node is crowded or full, and the edge chooses its next node (`replicas/edge/src/placement.rs`).
+//!
+//! A delivery is the response to a long poll, and not an event in a stream. So released edges share deliveries too, and a slow edge needs
+//! no queue at the node.
+//!
+//! A transient edge is recognized by its name (`Origin::is_transient`), because the writers of a document are only names. Its watermarks
+//! never expire: they recognize the repeated changes of a browser that returns after all.
 
 mod admission;
 pub mod automerge;

@@ -23,7 +23,8 @@
 //! 3. **Settle** (`settle.rs`): the leader of each other participant finds the decision in its node's replica of the
 //!    coordinator. It installs the intents under the SCN of the commit.
 //!
-//! A transaction on one shard is only a Commit, without intents and decision.
+//! A transaction on one shard is only a Commit, without intents and decision. A write with an idempotency key is a transaction of one
+//! document. With several shards, a request first claims its key.
 //!
 //! If the node gives up before the Commit, it has the intents dropped. If it dies, the leaders find intents past their
 //! deadline. They ask the coordinator, which first takes its log past the deadline. Without a decision at that point,
@@ -33,7 +34,9 @@
 //!
 //! - `apply` checks everything: versions, intents, deadline and keys (`host/shard/src/shard/apply/changes.rs`).
 //! - A record has a higher SCN than every record that led to it, in any shard. So a cut through all logs at one SCN has
-//!   each transaction completely or not at all.
+//!   each transaction completely or not at all. Settling adds versions below a shard's last SCN, so feeds and backups stop at the
+//!   resolved SCN.
+//! - Locks exist only in a leader's memory (`documents/locks.rs`). They avoid restarts, and losing one is safe.
 //! - Everybody visits shards and documents in the same order, and nobody keeps intents while waiting for a lock. So only
 //!   the locks of clients can form a circle (`deadlocks.rs`).
 //!

@@ -21,6 +21,9 @@
 //!
 //! Invariant: the first of the two changes stays. So nothing depends on the edge finishing its sync, and no transaction loses a
 //! part. Each awaited original is claimed, up to the limit of writers in a claim.
+//!
+//! Always cancelling the original would lose the write if the edge never finished its move. Holding the original would let an offline
+//! edge stop a link.
 
 mod suspects;
 mod table;

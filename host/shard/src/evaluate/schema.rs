@@ -1,5 +1,7 @@
 //! Checks writes against the schema of their collection. Changes of linked clusters, repairs and reviews are merges, and
 //! are never checked.
+//!
+//! Offline writers cannot know each other's changes, so no merge could be refused fairly.
 
 use std::sync::Arc;
 

@@ -4,6 +4,8 @@
 //!
 //! Invariant: only the claimant changes a claim, and each change makes it greater. A merge keeps the greater claim. After a
 //! partial merge, a cluster stores a copy with revision 0 that awaits the originals of both, until the whole document arrives.
+//!
+//! Two clusters must not both cancel, because each could remove a different one of two equal list items.
 
 use std::collections::BTreeMap;
 

@@ -7,6 +7,9 @@
 //! A copy depends only on the start of the new epoch and on the late change with its past. So all clusters make the same
 //! copy, and the merge engine takes it once, whichever clusters are lost or restored meanwhile. A copy names its original,
 //! so the next lineage records that too.
+//!
+//! If only the home rebased, a busy cluster would never reach the new epoch. If only the writer's cluster did, its loss would lose the
+//! change, and its restore would repeat it.
 
 use std::collections::BTreeMap;
 

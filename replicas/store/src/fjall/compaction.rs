@@ -6,6 +6,9 @@
 //!   many tombstones as the keyspace has rows. So its cost is proportional to its gain.
 //!
 //! A keyspace has one compaction at a time. Only during a long full compaction, its writer merges level 0 itself.
+//!
+//! fjall's own workers act only after writes, and with sizes that are fixed at creation. The price of scheduling compactions here is a pinned
+//! version of fjall, whose hidden calls must be checked at each update.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,4 @@
-//! The additions to released types keep the bytes of each release. ARCHITECTURE.md lists them under "Extend a released type".
+//! The additions to released types keep the bytes of each release. The `compat` modules describe them.
 //!
 //! A line of a `.txt` file in this folder has the name of a [`Case`] and its bytes in hexadecimal. The files never change. If a
 //! type changes, build the same value from the new type under the same name. A case that no release has stored fails no test.

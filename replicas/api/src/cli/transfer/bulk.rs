@@ -1,5 +1,7 @@
 //! Changes many documents as an ordinary client, so rights, schemas and write rules apply. Each write holds only for the version
 //! that was read. A document that is done needs no write, so the same command continues an interrupted run.
+//!
+//! The journal names only versions, because content there would escape an erasure. The price is that an undo ends with the history window.
 
 use std::cell::Cell;
 

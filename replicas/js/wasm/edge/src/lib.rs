@@ -10,6 +10,17 @@
 //! | service.rs | the requests of the TypeScript package, which `skerry_edge::requests` carries out |
 //!
 //! Requests and responses are JSON, mostly the bodies of the HTTP API. An error is a problem document.
+//!
+//! # The path of a write
+//!
+//! 1. The tab gives the write an idempotency key, and sends it to the tab that holds the database's Web Lock. If that tab goes away, the
+//!    next owner gets the same request.
+//! 2. The owner's worker calls `Request::call` (`replicas/edge/src/requests.rs`). From here on, the code is that of a native edge. Its
+//!    tasks run on the event loop (`replicas/api/src/tasks.rs`, `replicas/edge/src/owner/event_loop.rs`).
+//! 3. The modules for plugins and schemas load on demand. A plugin is byte code that the core has compiled
+//!    (`plugins/runtime/src/bytecode.rs`).
+//! 4. redb stores the change and the response with one commit.
+//! 5. `HttpWire` (`replicas/edge/src/wire/http.rs`) carries the frames through `fetch`.
 
 #![forbid(unsafe_code)]
 

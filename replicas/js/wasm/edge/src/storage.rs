@@ -1,6 +1,8 @@
 //! The edge's rows in redb, a copy-on-write B-tree in one file. fjall needs threads and folders.
 //!
 //! Even deleting a row needs free pages. So the file has a *reserve*, which is given up when the file cannot grow.
+//!
+//! IndexedDB is asynchronous, whereas `LogDb` is not. So with IndexedDB, all rows would have to be in memory.
 
 use std::io;
 use std::sync::Arc;

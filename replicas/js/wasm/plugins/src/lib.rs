@@ -1,5 +1,8 @@
 //! The sandbox for plugins: `skerry-runtime` with the interpreter Pulley and no compiler. So results, fuel, limits and error
 //! texts come from the same code as at the core. This module has its own memory, and reaches neither storage nor network.
+//!
+//! The browser's own engine has neither fuel nor canonical NaNs, and another sandbox would have to be kept equal. The price of Pulley is
+//! speed, and the only handwritten `unsafe` code of Skerry (`unchecked.rs`).
 
 #[allow(unsafe_code, reason = "wasmtime needs hooks on this platform, and cannot validate byte code")]
 mod unchecked;

@@ -11,6 +11,8 @@
 //! and older releases do not have. Without one, the core refuses a change that would drop an edit that no delete has seen.
 //!
 //! A writer's edit joins or ends all its earlier operations. So a writer is in at most one life, and identifies it.
+//!
+//! Concurrent creations are kept apart because a merge policy cannot subtract states.
 
 use std::collections::BTreeSet;
 

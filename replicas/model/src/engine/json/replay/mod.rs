@@ -23,6 +23,8 @@
 //! | fields.rs | the replay of one field |
 //! | whole.rs | the replay of a whole document |
 //! | three_way.rs | differences between JSON values, and their merge in the built-in order |
+//!
+//! Recursive merge bases, as in git, would be exact too, but their cost grows with the history.
 
 pub(super) mod annotate;
 pub(super) mod annotation;

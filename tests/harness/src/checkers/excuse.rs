@@ -71,6 +71,7 @@ excuses! {
     DrillErasesInOriginal: Bug("the original repeats an erasure of a practice restore"),
     CopyDeletesOriginalFiles: Bug("a copy of a cluster deletes files of the original"),
     WrongClockExpires: Bug("a node that starts with a clock far ahead expires documents early"),
+    WrongClockDropsFile: Bug("an edge whose clock jumps ahead drops a sent file early, and cannot bring it back after a restore"),
     CopiedNameStaysPending: Bug("a file whose name a writer copies to another document stays pending"),
     NameOpensFile: Bug("a writer who names a removed file may read it, although his rights never covered it"),
     DetourRestoresOldValue: Bug("a retried or applied patch writes the values that its author left alone"),

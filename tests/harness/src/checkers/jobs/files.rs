@@ -15,6 +15,7 @@ use super::{JobEntry, JobLedger, Mark, mark_text};
 const NAME_PREFIX: &str = "skerry-file:";
 /// The field in which the office keeps a file for itself.
 pub(crate) const INTERNAL: &str = "internal";
+const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct FileEntry {
@@ -29,8 +30,16 @@ pub(crate) struct FileEntry {
     may_be_removed: bool,
     /// Whether a node had it before a loss, and no surviving node had it afterwards.
     pub(crate) has_left_core: bool,
-    /// Whether it has left the core, and no device can upload it again.
+    /// Whether its witness has lost it, and no surviving node had it afterwards.
     pub(crate) is_lost: bool,
+    /// The device at which it was attached.
+    pub(crate) device: Option<String>,
+    /// The lowest error of that device's clock since then, in milliseconds. `None` until the clock is set.
+    lowest_skew_ms: Option<i64>,
+    /// Whether that clock has jumped ahead by at least the day for which the device keeps the file.
+    pub(crate) has_aged_by_jump: bool,
+    /// Whether it has left the core, and its device has dropped it after such a jump.
+    pub(crate) is_dropped: bool,
     /// Whether it was made for the field [`INTERNAL`], and no technician could read a version that has it there.
     pub(crate) is_internal: bool,
     /// The users who have written its name although they could not read it.
@@ -76,6 +85,15 @@ impl JobLedger {
         later.for_each(|file| file.may_be_removed = true);
     }
 
+    /// Notes that the error of a device's clock has changed, in milliseconds.
+    pub(crate) fn note_clock_jump(&mut self, device: &str, before_ms: i64, after_ms: i64) {
+        for file in self.files.values_mut().filter(|file| file.device.as_deref() == Some(device)) {
+            let lowest_ms = file.lowest_skew_ms.map_or(before_ms, |lowest_ms| lowest_ms.min(before_ms));
+            file.lowest_skew_ms = Some(lowest_ms);
+            file.has_aged_by_jump |= after_ms - lowest_ms >= DAY_MS;
+        }
+    }
+
     pub(super) fn follow_files(&mut self, job: &str, before: &Value, version: &JobVersion) {
         for name in names_in(before) {
             self.file(job, name).unnamed_since_ms = Some(version.now_ms);
@@ -108,6 +126,7 @@ impl JobLedger {
             _ if was_erased => Some(Excuse::FileOfErasedJob),
             file if file.may_be_removed => Some(Excuse::DeletedWithCollection),
             file if file.is_lost => Some(Excuse::LostWithCore),
+            file if file.is_dropped => Some(Excuse::WrongClockDropsFile),
             file if kept.is_some_and(|kept| file.longest_unnamed > kept) => Some(Excuse::FileOutlivedWindows),
             _ => is_erased_in_copy.then_some(Excuse::CopyDeletesOriginalFiles),
         }

@@ -285,7 +285,7 @@ impl World {
         let devices = self.crews().flat_map(Crew::devices);
         let held = BTreeSet::from_iter(devices.flat_map(|device| rows(device.disk())).map(|(_, value)| value));
         for file in company.books().ledger.files.values_mut() {
-            file.is_lost |= file.has_left_core && !held.contains(&file.content);
+            file.is_dropped = file.has_left_core && file.has_aged_by_jump && !held.contains(&file.content);
         }
     }
 

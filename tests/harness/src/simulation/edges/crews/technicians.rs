@@ -225,6 +225,7 @@ impl Visit {
         let (mark, text) = self.company.begin(about(key));
         let content = files::content(key, mark);
         let name = self.company.begin_file(key, content.clone());
+        self.company.books().ledger.file(key, &name).device = Some(self.name.clone());
         if self.edge.attach(at.clone(), stream::iter([Ok(content.clone())])).await.is_err() {
             return false;
         }

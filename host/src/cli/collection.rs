@@ -13,6 +13,7 @@ use skerry_api::cli::{Output, Source, Table, complete, list_collections, patient
 use skerry_api::client::{self, Client};
 use skerry_api::lifecycle::{CollectionSize, ExpiryStatus};
 use skerry_api::rules::{RuleCandidate, RuleTrial};
+use skerry_api::settings::Settings;
 use skerry_model::automerge_id::Inbox;
 use skerry_model::limits::TEMPLATE_BYTES_MAX;
 use skerry_model::policy::Policy;
@@ -192,22 +193,12 @@ impl Collection {
             Self::List => list_collections(client, output).await.map_err(Error::List)?,
             Self::Show { collection } => {
                 let found = patiently("reading", client.collection(collection)).await?;
-                let rule = match patiently("reading", client.rule(collection, None)).await {
-                    // An older server has no rules.
-                    Err(error) if error.problem().is_some_and(|problem| problem.kind == ProblemKind::RouteNotFound) => {
-                        None
-                    }
-                    rule => rule?,
-                };
-                let expiry = match patiently("reading", client.expiry(collection)).await {
-                    Err(error)
-                        if error.problem().is_some_and(|it| {
-                            matches!(it.kind, ProblemKind::RouteNotFound | ProblemKind::NotAllowed)
-                        }) =>
-                    {
-                        ExpiryStatus::default()
-                    }
-                    expiry => expiry?,
+                // The commands `schema` and `index` show the others.
+                let Settings { rule, expiry, options: _, schema: _, indexes: _ } =
+                    patiently("reading", client.settings(collection, None)).await?;
+                let expiry = match expiry {
+                    Some(_) => patiently("reading", client.expiry(collection)).await?,
+                    None => ExpiryStatus::default(),
                 };
                 output.show(&Shown { collection: found, rule, expiry }, show)?;
             }

@@ -184,6 +184,14 @@ impl Principal {
         Authority::Client { signature: self.signature(), scope: self.scope() }
     }
 
+    /// For a write that names an open restore. Only an administrator's restore is exempt from the rule and the schema.
+    pub(crate) fn authority_in_restore(&self, id: Nonce) -> Authority {
+        match self.rights.include(&Right::Admin) {
+            true => Authority::Restore { signature: self.signature(), id },
+            false => self.authority(),
+        }
+    }
+
     /// A user of this machine, who may do everything.
     #[must_use]
     pub fn local_operator() -> Self {

@@ -74,6 +74,8 @@ pub mod schemas;
 pub mod selectors;
 #[cfg(feature = "http")]
 pub mod serve;
+#[doc(hidden)]
+pub mod settings;
 mod settle;
 pub mod tasks;
 #[cfg(feature = "http")]

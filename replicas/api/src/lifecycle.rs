@@ -83,7 +83,7 @@ pub struct ExpiryStatus {
     pub paused: Option<String>,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExpiryRule {
     /// The path of a field with an RFC 3339 time in UTC, such as `closed.at`. Other values never expire.

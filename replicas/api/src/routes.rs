@@ -35,6 +35,7 @@ use crate::memory::{ANSWERS, Reserved};
 use crate::openapi::{OpenApi, Operation};
 use crate::problem::ProblemResponse;
 use crate::queries::Queries;
+use crate::settings::restore_id;
 use crate::transactions::bodies::base_version;
 use crate::transactions::routes::{IN_TRANSACTIONS, KEY, OF_WRITES, REPLAYED, idempotency_key};
 use crate::transactions::{self, EdgeTransactions, Marked, MaybeTransactions, Transactions};
@@ -448,6 +449,7 @@ async fn write<D: Documents>(
     let conditions = conditions::parse(&head.headers)?;
     let (write, _until_answered) = parse_write(&head.method, body).await?;
     let (key, format) = (idempotency_key(&head.headers), Format::wanted(&head.headers, DOCUMENT_FORMATS));
+    let restore = restore_id(&head.headers)?;
     // The head is a part of the connection's read buffer. While it lives, hyper needs a new buffer to read on.
     drop(head);
     let request = WriteRequest { write, base: parameters.base.as_deref().map(base_version).transpose()?, conditions };
@@ -457,6 +459,10 @@ async fn write<D: Documents>(
     }
     let waiter = clusters.prepare(parameters.wait, [&at]).await?;
     let Marked { result, is_repeated } = match (parameters.transaction, key?) {
+        (None, None) if let Some(id) = restore => {
+            let authority = known(sender)?.authority_in_restore(id);
+            Marked::first(Box::pin(served.write_in_restore(authority, at, request)).await)
+        }
         (None, None) => Marked::first(match transactions.waiting_edge(parameters.wait)? {
             Some(edge) => write_through(edge, at, request).await,
             None => served.write(sender.as_deref(), at, request).await,

@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, LazyLock};
 
+use skerry_model::Nonce;
+
 use crate::compat::signature as encoding;
 use crate::rights::Rights;
 use crate::user::User;
@@ -93,15 +95,29 @@ pub enum Authority {
         user: Option<User>,
         scope: Scope,
     },
+    /// An administrator writes old documents back, which today's rule and schema may refuse.
+    Restore {
+        signature: Signature,
+        id: Nonce,
+    },
     /// The core deletes an expired document. Links, repairs and reviews merge changes, and evaluate no write.
     Expiry,
 }
 
-/// The checks that a write must pass beside the schema.
+/// The checks that a write must pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Checks<'a> {
     pub scope: &'a Scope,
     pub rule: RuleUse<'a>,
+    pub schema: SchemaUse,
+    /// The restore that must be open on the collection.
+    pub restore: Option<Nonce>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SchemaUse {
+    Check,
+    Skip,
 }
 
 /// What happens to a write if its collection has a write rule.
@@ -121,11 +137,14 @@ impl Authority {
 
     #[must_use]
     pub const fn checks(&self) -> Checks<'_> {
-        match self {
-            Self::Client { signature, scope } => Checks { scope, rule: RuleUse::Judge(signature) },
-            Self::UnsignedClient { user: _, scope } => Checks { scope, rule: RuleUse::Postpone },
-            Self::Expiry => Checks { scope: &Scope::Core, rule: RuleUse::Skip },
-        }
+        use SchemaUse::{Check, Skip};
+        let (scope, rule, schema, restore) = match self {
+            Self::Client { signature, scope } => (scope, RuleUse::Judge(signature), Check, None),
+            Self::UnsignedClient { user: _, scope } => (scope, RuleUse::Postpone, Check, None),
+            Self::Restore { signature: _, id } => (&Scope::KeyChecked, RuleUse::Skip, Skip, Some(*id)),
+            Self::Expiry => (&Scope::Core, RuleUse::Skip, Check, None),
+        };
+        Checks { scope, rule, schema, restore }
     }
 
     #[must_use]
@@ -135,9 +154,9 @@ impl Authority {
 
     #[must_use]
     pub const fn signature(&self) -> Option<&Signature> {
-        match self.checks().rule {
-            RuleUse::Judge(signature) => Some(signature),
-            RuleUse::Postpone | RuleUse::Skip => None,
+        match self {
+            Self::Client { signature, .. } | Self::Restore { signature, .. } => Some(signature),
+            Self::UnsignedClient { .. } | Self::Expiry => None,
         }
     }
 }

@@ -132,14 +132,14 @@ impl Node {
                 self.local_read_index(shard).await?;
                 return Err(problem.into());
             }
-            if let CatalogChange::Base(step) = &change {
+            for step in change.steps() {
                 check_template(step)?;
                 check_component(shard, step)?;
             }
-            if !catalog.check_change(&change)? {
+            let Some(change) = catalog.necessary(change.clone())? else {
                 self.local_read_index(shard).await?;
                 return Ok(catalog.version);
-            }
+            };
             let version = catalog.version.next();
             if let Proposed::Installed(..) = self.propose_effect(shard, change.clone().into_effect(version)).await? {
                 tracing::info!(%version, ?change, "the catalog changed");

@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use serde_json::{Map, Value};
 use skerry_api::bodies::{Collection, CollectionSpec, Collections, NewHome};
 use skerry_api::conditions;
 use skerry_api::extract::{Named, Parameters};
@@ -28,11 +29,11 @@ use crate::links::LinkService;
 use crate::node::Node;
 use crate::node::conditions::{check_conditions, collection_etag};
 use crate::plugins::PluginService;
-use crate::shard::catalog::shared::Sharing;
+use crate::shard::catalog::settings::CollectionOptions;
 use crate::shard::catalog::{self, Catalog, CatalogStep};
 
 /// The largest request body: a template and the other settings of a collection.
-const BODY_BYTES_MAX: usize = 2 * TEMPLATE_BYTES_MAX;
+pub(super) const BODY_BYTES_MAX: usize = 2 * TEMPLATE_BYTES_MAX;
 
 pub(super) fn routes(services: &Services) -> Router {
     let Services { node, documents, links, plugins, .. } = services.clone();
@@ -112,28 +113,21 @@ async fn put(
     JsonBody(spec): JsonBody<CollectionSpec>,
 ) -> Result<Response, ProblemResponse> {
     let conditions = conditions::parse(&headers)?;
-    let template = template(&spec)?;
-    if spec.text.len() > TEXT_FIELDS_MAX {
-        let detail = format!("text names {} fields, the limit is {TEXT_FIELDS_MAX}", spec.text.len());
-        return Err(Problem::new(ProblemKind::TooLarge, detail).into());
-    }
+    let options = checked_options(spec)?;
     let catalog = node.newest_catalog().await?;
     // The step follows from this catalog, so the conditions must hold here as well as at the leader.
     check_conditions(node.timeline(), &catalog, &name, &conditions)?;
-    plugins.check_policy(&catalog, &spec.policy).await?;
+    plugins.check_policy(&catalog, &options.policy).await?;
     let known = catalog.collection(&name);
     let has_form = |known: &catalog::Collection| {
-        (&known.template, &known.text, &known.inbox) == (&template, &spec.text, &spec.inbox)
-            && catalog.fits_local(known, spec.local)
+        (&known.template, &known.text, &known.inbox) == (&options.template, &options.text, &options.inbox)
+            && catalog.fits_local(known, options.is_local)
     };
     let step = match known {
         Some(known) if has_form(known) => {
-            CatalogStep::SetPolicy { name: name.clone(), policy: spec.policy, settle: spec.settle }
+            CatalogStep::SetPolicy { name: name.clone(), policy: options.policy, settle: options.settle }
         }
-        _ => {
-            let CollectionSpec { policy, text, settle, inbox, local, .. } = spec;
-            CatalogStep::CreateCollection { name: name.clone(), policy, template, text, settle, inbox, local }
-        }
+        _ => options.creation(name.clone()),
     };
     let status = if known.is_some() { StatusCode::OK } else { StatusCode::CREATED };
     // Afterwards every shard of this node has the change.
@@ -164,9 +158,24 @@ async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn template(spec: &CollectionSpec) -> Result<Option<View>, Problem> {
-    let Some(template) = &spec.template else { return Ok(None) };
-    let view = View::of(&document::check(serde_json::Value::Object(template.clone()))?)?;
+pub(super) fn checked_options(spec: CollectionSpec) -> Result<CollectionOptions, Problem> {
+    let CollectionSpec { policy, template, text, settle, inbox, local } = spec;
+    let template = template.map(checked_template).transpose()?;
+    if text.len() > TEXT_FIELDS_MAX {
+        let detail = format!("text names {} fields, the limit is {TEXT_FIELDS_MAX}", text.len());
+        return Err(Problem::new(ProblemKind::TooLarge, detail));
+    }
+    Ok(CollectionOptions { policy, template, text, settle, inbox, is_local: local })
+}
+
+pub(super) fn spec_of(options: CollectionOptions) -> CollectionSpec {
+    let CollectionOptions { policy, template, text, settle, inbox, is_local } = options;
+    let template = template.and_then(|template| template.object().ok());
+    CollectionSpec { policy, template, text, settle, inbox, local: is_local }
+}
+
+fn checked_template(template: Map<String, Value>) -> Result<View, Problem> {
+    let view = View::of(&document::check(Value::Object(template))?)?;
     let size = view.bytes().len();
     if size > TEMPLATE_BYTES_MAX {
         let at = pointer(&["template"]);
@@ -175,16 +184,13 @@ fn template(spec: &CollectionSpec) -> Result<Option<View>, Problem> {
             format!("{at} has {size} bytes, the limit is {TEMPLATE_BYTES_MAX}"),
         ));
     }
-    Ok(Some(view))
+    Ok(view)
 }
 
 fn describe(catalog: &Catalog, name: &CollectionName, known: &catalog::Collection) -> Collection {
-    let template = known.template.as_ref().and_then(|template| template.object().ok());
-    let (policy, text) = (known.policy.clone(), known.text.clone());
-    let local = known.sharing == Sharing::Local;
     Collection {
         name: name.clone(),
-        spec: CollectionSpec { policy, template, text, settle: known.settle, inbox: known.inbox.clone(), local },
+        spec: spec_of(CollectionOptions::of(known)),
         plugin: catalog.digest(&known.policy),
         world: catalog.world(&known.policy),
         home: known.shared().map(|shared| catalog.links.name_of(shared.home)),

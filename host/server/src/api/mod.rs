@@ -26,6 +26,7 @@ mod restores;
 mod rights;
 mod rules;
 mod schemas;
+mod settings;
 mod stranded;
 mod sync;
 mod tickets;
@@ -174,6 +175,7 @@ pub(crate) fn dispatcher(
         .merge(restores::routes(transactions.clone()))
         .merge(schemas::routes(documents.clone()))
         .merge(rules::routes(services.clone()))
+        .merge(settings::routes(services.clone()))
         .merge(lifecycle::routes(services.lifecycle()))
         .merge(backups::routes(archive))
         .merge(attachments::administration(services.attachments()))

@@ -8,8 +8,8 @@ use skerry_model::{CollectionName, DocumentKey, NodeId, Origin, PluginDigest};
 
 use super::{
     attachments, audit, automerge, backups, changes, cluster, collections, conflicts, console, events, history,
-    indexes, issuers, lifecycle, links, metrics, plugins, replicas, restores, rights, rules, schemas, stranded, sync,
-    tickets, tokens,
+    indexes, issuers, lifecycle, links, metrics, plugins, replicas, restores, rights, rules, schemas, settings,
+    stranded, sync, tickets, tokens,
 };
 
 pub(super) fn with_description(router: Router, access: &Access) -> Router {
@@ -33,6 +33,7 @@ pub(super) fn with_description(router: Router, access: &Access) -> Router {
     stranded::describe_routes(&mut api);
     restores::describe_routes(&mut api);
     schemas::describe_routes(&mut api);
+    settings::describe_routes(&mut api);
     lifecycle::describe_routes(&mut api);
     attachments::describe_routes(&mut api);
     rules::describe_routes(&mut api);

@@ -19,7 +19,7 @@ use crate::transactions::TransactionService;
 
 const RESTORES: &str = "/v1/restores";
 const RESTORE: &str = "/v1/collections/{collection}/restore";
-const ID: &str = "^[0-9a-f]{32}$";
+pub(super) const ID: &str = "^[0-9a-f]{32}$";
 
 pub(super) fn routes(transactions: TransactionService) -> Router {
     Router::new().route(RESTORES, get(list)).route(RESTORE, get(show).put(begin).delete(end)).with_state(transactions)

@@ -33,7 +33,7 @@ pub(super) fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
         (false, ["v1", "collections", name, "restore"]) => {
             Right::Write(Some(Entry { collection: name.parse()?, prefix: String::new() }))
         }
-        (true, ["v1", "collections", name, "expiry"]) => return Ok(Needed::Some(Some(name.parse()?))),
+        (true, ["v1", "collections", name, "expiry" | "settings"]) => return Ok(Needed::Some(Some(name.parse()?))),
         (true, ["v1", "changes" | "conflicts"]) => Right::Read(part_in_query(uri, None)?),
         (true, ["v1", "plugins"] | ["v1", "sync", "events"]) => Right::Read(None),
         // Edges run the plugins of their collections.

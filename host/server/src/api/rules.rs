@@ -20,7 +20,6 @@ use super::Services;
 use super::collections::ShowParameters;
 use super::limits::TRIAL_BYTES_MAX;
 use crate::documents::requests::NOW;
-use crate::node::steps::known;
 use crate::plugins::PluginService;
 
 const DRY_RUN: &str = "/v1/collections/{collection}/rule/dry-run";
@@ -57,16 +56,12 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
 }
 
 async fn show(
-    State(Services { node, documents, .. }): State<Services>,
+    State(Services { documents, .. }): State<Services>,
     Named(name): Named<CollectionName>,
     Parameters(ShowParameters { as_of }): Parameters<ShowParameters>,
 ) -> Result<Json<CollectionRule>, ProblemResponse> {
-    let catalog = node.newest_catalog().await?;
-    let plugin = match as_of.filter(|moment| moment != NOW) {
-        Some(moment) => documents.rule_as_of(&name, &Moment(moment)).await?,
-        None => known(&catalog, &name).map(|_| catalog.rule(&name).cloned())?,
-    };
-    Ok(Json(CollectionRule { plugin }))
+    let moment = as_of.filter(|moment| moment != NOW).map(Moment);
+    Ok(Json(CollectionRule { plugin: documents.settings(&name, moment.as_ref()).await?.rule }))
 }
 
 async fn set(

@@ -119,11 +119,12 @@ impl DocumentService {
         self.live.bytes()
     }
 
-    /// The authority with which a write travels. Nodes before format 16 know no signatures.
+    /// The authority with which a write travels, as far as all nodes know it.
     pub(crate) fn forwarded(&self, authority: Authority) -> Authority {
-        match self.node.catalog_shard().state.catalog().format >= Format::SELECTORS {
-            true => authority,
-            false => authority.without_signature(),
+        match self.node.catalog_shard().state.catalog().format {
+            format if format >= Format::CUSTODY => authority,
+            format if format >= Format::SELECTORS => authority.without_restore(),
+            _ => authority.without_signature(),
         }
     }
 

@@ -31,6 +31,7 @@ use crate::node::Shard;
 use crate::node::limits::PROPOSAL_TIMEOUT;
 use crate::node::refused::{Refused, unknown_outcome};
 use crate::node::steps::known;
+use crate::shard::catalog::settings::CollectionSettings;
 use crate::shard::catalog::{Catalog, Collection};
 use crate::shard::keys::catalog as catalog_rows;
 use crate::shard::keys::horizon::{self, Horizon};
@@ -169,14 +170,18 @@ impl DocumentService {
         Ok(false)
     }
 
-    /// The plugin that judged the writes to a collection at a moment.
+    /// All settings of a collection: now, or at a moment.
     #[doc(hidden)]
-    pub async fn rule_as_of(&self, name: &CollectionName, moment: &Moment) -> Result<Option<PluginName>, Problem> {
-        let (scn, shard) = (self.node.newest_at(moment)?.scn, self.node.catalog_shard());
+    pub async fn settings(&self, name: &CollectionName, as_of: Option<&Moment>) -> Result<CollectionSettings, Problem> {
+        let present = self.node.newest_catalog().await?;
+        let Some(moment) = as_of else {
+            known(&present, name)?;
+            return existing(name, Ok(present.settings(name)));
+        };
+        let scn = self.node.newest_at(moment)?.scn;
+        let shard = self.node.catalog_shard();
         self.node.await_scn(shard, scn).await?;
-        let past =
-            catalog_rows::of_collection_at(&shard.state.store(), name, scn).map_err(|error| storage_problem(&error))?;
-        existing(name, Ok(past.collection(name).cloned())).map(|_| past.rule(name).cloned())
+        existing(name, catalog_rows::of_collection_at(&shard.state.store(), name, scn).map(|past| past.settings(name)))
     }
 
     /// The settings that a collection had at a moment.
@@ -283,7 +288,7 @@ pub(crate) fn collection_at(
     existing(name, catalog_rows::collection_at(rows, catalog, name, version.scn))
 }
 
-fn existing(name: &CollectionName, found: Result<Option<Collection>, read::Error>) -> Result<Collection, Problem> {
+fn existing<T>(name: &CollectionName, found: Result<Option<T>, read::Error>) -> Result<T, Problem> {
     found.map_err(|error| storage_problem(&error))?.ok_or_else(|| {
         let detail = format!("there was no collection {name} at that moment");
         Problem::new(ProblemKind::CollectionNotFound, detail)

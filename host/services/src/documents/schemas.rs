@@ -27,11 +27,16 @@ impl DocumentService {
         schema: Option<View>,
         conditions: &Conditions,
     ) -> Result<(), Problem> {
-        if let Some(text) = &schema {
-            self.check_page(text.clone(), Page { documents: Vec::new(), cursor: None }).await?;
-        }
+        self.check_schema(schema.as_ref()).await?;
         self.node().await_format(Format::QUERIES, "schemas").await?;
         self.node().change_catalog_if(CatalogStep::SetSchema { name, schema }, conditions).await
+    }
+
+    /// Checks that a schema can be used.
+    #[doc(hidden)]
+    pub async fn check_schema(&self, schema: Option<&View>) -> Result<(), Problem> {
+        let Some(text) = schema else { return Ok(()) };
+        self.check_page(text.clone(), Page { documents: Vec::new(), cursor: None }).await.map(drop)
     }
 
     /// Checks one page of a collection against a schema.

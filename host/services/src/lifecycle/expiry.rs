@@ -37,15 +37,10 @@ impl LifecycleService {
 
     /// Also creates an index on the field, unless there is one.
     pub async fn set_expiry(&self, name: CollectionName, rule: Option<ExpiryRule>) -> Result<(), Problem> {
-        let (catalog, timeline) = (self.node.newest_catalog().await?, self.node.timeline());
-        let expiry = rule.map(|ExpiryRule { field, after_seconds }| Expiry { field, after_seconds, timeline });
+        let catalog = self.node.newest_catalog().await?;
+        let expiry = rule.map(|rule| self.checked_expiry(rule)).transpose()?;
         catalog.check_expiry(&name, expiry.as_ref())?;
-        if let Some(expiry @ Expiry { field, after_seconds, .. }) = &expiry {
-            if *after_seconds > EXPIRY_SECONDS_MAX {
-                let detail = format!("after_seconds is {after_seconds}, the limit is {EXPIRY_SECONDS_MAX}");
-                return Err(Problem::new(ProblemKind::Malformed, detail));
-            }
-            rule_of(expiry).at(0)?;
+        if let Some(Expiry { field, .. }) = &expiry {
             let indexes = || {
                 catalog.collection(&name).into_iter().flat_map(|it| it.indexes.all()).map(|it| it.index.definition())
             };
@@ -57,6 +52,17 @@ impl LifecycleService {
             }
         }
         self.node.take_step(SettingStep::SetExpiry { name, expiry }.into(), &Conditions::default()).await
+    }
+
+    /// The form in which the catalog stores an expiry that is set now.
+    pub fn checked_expiry(&self, rule: ExpiryRule) -> Result<Expiry, Problem> {
+        rule.at(0)?;
+        let ExpiryRule { field, after_seconds } = rule;
+        if after_seconds > EXPIRY_SECONDS_MAX {
+            let detail = format!("after_seconds is {after_seconds}, the limit is {EXPIRY_SECONDS_MAX}");
+            return Err(Problem::new(ProblemKind::Malformed, detail));
+        }
+        Ok(Expiry { field, after_seconds, timeline: self.node.timeline(), is_restored: false })
     }
 
     pub(super) fn delete_expired(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {

@@ -3,6 +3,7 @@
 use skerry_channel::limits::REFUSAL_CHARS_MAX;
 use skerry_model::limits::PLUGIN_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::Conditions;
 use skerry_model::{CollectionName, PluginDigest};
 use skerry_store::{Direction, Limit};
 
@@ -12,9 +13,11 @@ use crate::links::limits::CLASHES_MAX;
 use crate::messages::link::{Chunk, LinkRequest};
 use crate::node::Shard;
 use crate::node::refused::Refused;
+use crate::shard::catalog::change::{CatalogChange, SettingStep};
 use crate::shard::catalog::links::{Error, LinkStep};
 use crate::shard::catalog::shared::{End, SharedCatalog};
 use crate::shard::catalog::{Catalog, CatalogStep};
+use crate::shard::format::Format;
 use crate::shard::keys::{head, plugin};
 use crate::shard::limits::PLUGIN_CHUNK_BYTES;
 use crate::shard::read;
@@ -30,14 +33,15 @@ pub(super) enum Followed {
 impl LinkService {
     pub(super) async fn follow(&self, theirs: SharedCatalog) -> Result<Followed, Problem> {
         let mut clashes = Vec::new();
-        for step in self.node.newest_catalog().await?.steps_to_follow(theirs) {
-            let checked = self.catalog().check_link_step(&step);
+        let steps = self.node.newest_catalog().await?.steps_to_follow(theirs);
+        for step in &steps {
+            let checked = self.catalog().check_link_step(step);
             let taken = match checked {
                 Ok(false) => continue,
-                Ok(true) if let Some((digest, chunk)) = self.missing_chunk(&step)? => {
+                Ok(true) if let Some((digest, chunk)) = self.missing_chunk(step)? => {
                     return Ok(Followed::Needs(digest, chunk));
                 }
-                Ok(true) => self.take_step(step).await?,
+                Ok(true) => self.take_step(step, &steps).await?,
                 Err(error) => Err(error.to_string()),
             };
             if let (Err(reason), true) = (taken, clashes.len() < CLASHES_MAX) {
@@ -48,9 +52,9 @@ impl LinkService {
     }
 
     /// Logs a step. The inner error is a clash: the other entries and the documents must not wait until it ends.
-    async fn take_step(&self, step: LinkStep) -> Result<Result<(), String>, Problem> {
+    async fn take_step(&self, step: &LinkStep, all: &[LinkStep]) -> Result<Result<(), String>, Problem> {
         let catalog = self.catalog();
-        let staged = match &step {
+        let staged = match step {
             LinkStep::Plugin { plugin, .. } => Some(plugin.active),
             LinkStep::Collection { name, settings }
                 if self.would_mix_strict(&catalog, name, &settings.shared.birth)? =>
@@ -65,7 +69,8 @@ impl LinkService {
         {
             return Ok(Err(problem.detail));
         }
-        match self.node.change_catalog(CatalogStep::Links(step)).await {
+        let change = with_settings(&catalog, step, all).unwrap_or_else(|| CatalogStep::Links(step.clone()).into());
+        match self.node.take_step(change, &Conditions::default()).await {
             Err(problem) if is_passing(&problem) => Err(problem),
             taken => Ok(taken.map_err(|problem| problem.detail)),
         }
@@ -162,4 +167,18 @@ const fn is_passing(problem: &Problem) -> bool {
         problem.kind,
         ProblemKind::Unavailable | ProblemKind::Overloaded | ProblemKind::DiskFull | ProblemKind::Internal
     )
+}
+
+/// One change that creates a collection with its schema, indexes and rule. `None` if the step creates no collection, or if one of
+/// these clashes: the documents must not wait for that.
+fn with_settings(catalog: &Catalog, step: &LinkStep, all: &[LinkStep]) -> Option<CatalogChange> {
+    let LinkStep::Collection { name, .. } = step else { return None };
+    if catalog.format < Format::CUSTODY || catalog.collection(name).is_some() {
+        return None;
+    }
+    let is_setting =
+        |other: &&LinkStep| matches!(other, LinkStep::Schema { name: of, .. } | LinkStep::Indexes(of, _) if of == name);
+    let steps = std::iter::once(step).chain(all.iter().filter(is_setting));
+    let parts = steps.map(|step| CatalogStep::Links(step.clone()).into()).collect();
+    catalog.necessary(SettingStep::Together { name: name.clone(), parts }.into()).ok()?
 }

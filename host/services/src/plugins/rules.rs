@@ -38,11 +38,16 @@ impl PluginService {
         plugin: Option<PluginName>,
         conditions: &Conditions,
     ) -> Result<(), Problem> {
-        let catalog = self.node.newest_catalog().await?;
-        if let Some((plugin, deployed)) = plugin.as_ref().and_then(|plugin| Some((plugin, catalog.plugin(plugin)?))) {
+        self.check_rule(&*self.node.newest_catalog().await?, plugin.as_ref()).await?;
+        self.node.take_step(SettingStep::SetRule { name, plugin }.into(), conditions).await
+    }
+
+    /// Checks that a plugin has a write rule. The catalog refuses one that is not deployed.
+    pub async fn check_rule(&self, catalog: &Catalog, plugin: Option<&PluginName>) -> Result<(), Problem> {
+        if let Some((plugin, deployed)) = plugin.and_then(|plugin| Some((plugin, catalog.plugin(plugin)?))) {
             check_has_rule(plugin, self.exports(deployed.active).await?)?;
         }
-        self.node.take_step(SettingStep::SetRule { name, plugin }.into(), conditions).await
+        Ok(())
     }
 
     /// Checks that the plugin of a policy is more than a write rule.

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use skerry_api::access::Principal;
 use skerry_api::documents::Documents as _;
 use skerry_api::routes::SelectedDocuments;
-use skerry_channel::authority::Scope;
+use skerry_channel::authority::{Authority, Scope};
 use skerry_channel::rights::Rights;
 use skerry_model::CollectionName;
 use skerry_model::policy::EngineKind;
@@ -54,8 +54,8 @@ impl SelectedDocuments for QueryService {
         Ok(Page { documents: page.documents.into_iter().map(listed).collect(), cursor: page.cursor })
     }
 
-    async fn write(&self, sender: &Principal, at: Address, request: WriteRequest) -> Result<Written, Problem> {
-        self.documents.write_within(sender.authority(), at, request).await
+    async fn write(&self, authority: Authority, at: Address, request: WriteRequest) -> Result<Written, Problem> {
+        self.documents.write_within(authority, at, request).await
     }
 
     fn restrict(&self, rights: &Rights, query: &Query) -> Query {

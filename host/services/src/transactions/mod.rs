@@ -73,6 +73,7 @@ use skerry_model::env::Random;
 use skerry_model::limits::TRANSACTION_BYTES_MAX;
 use skerry_model::memory::Share;
 use skerry_model::problem::{Outcome, Problem};
+use skerry_model::request::Conditions;
 use skerry_model::{CollectionName, Nonce};
 use tokio::sync::Semaphore;
 
@@ -87,6 +88,7 @@ use crate::node::refused::Refused;
 use crate::node::steps::known;
 use crate::node::{Node, Shard};
 use crate::shard::catalog::CatalogStep;
+use crate::shard::catalog::change::CatalogChange;
 use crate::shard::catalog::restores::RestoreStep;
 use crate::shard::format::Format;
 use crate::shard::transaction::ShardChange;
@@ -158,15 +160,25 @@ impl TransactionService {
     pub async fn steer_restore(&self, name: CollectionName, step: RestoreStep) -> Result<(), Problem> {
         let node = &self.0.node;
         node.await_format(Format::RESOLVERS, "restores of a collection without --into").await?;
-        if let RestoreStep::Begin(_) = step {
-            self.restore_of(&name).await?;
+        let change = CatalogStep::Restore { name: name.clone(), step };
+        match step {
+            RestoreStep::Begin(_) => self.begin_restore(&name, change.into()).await,
+            RestoreStep::Finish(_) | RestoreStep::Abandon => node.change_catalog(change).await,
         }
-        node.change_catalog(CatalogStep::Restore { name, step }).await?;
-        if let RestoreStep::Begin(_) = step {
-            // A transaction that has left its intents before the step can still commit.
-            for shard in node.shards() {
-                node.await_scn(shard, shard.state.progress().scn).await?;
-            }
+    }
+
+    /// Logs a change that begins the restore of a collection, and waits until no transaction can commit on it.
+    #[doc(hidden)]
+    pub async fn begin_restore(&self, name: &CollectionName, change: CatalogChange) -> Result<(), Problem> {
+        let node = &self.0.node;
+        let catalog = node.newest_catalog().await?;
+        if let Some(collection) = catalog.collection(name) {
+            catalog.links.check_restore(name, collection, node.timeline())?;
+        }
+        node.take_step(change, &Conditions::default()).await?;
+        // A transaction that has left its intents before the step can still commit.
+        for shard in node.shards() {
+            node.await_scn(shard, shard.state.progress().scn).await?;
         }
         Ok(())
     }

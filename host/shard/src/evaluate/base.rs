@@ -91,7 +91,7 @@ pub(super) fn find<'a>(
         LateWrite { write, seen: &object(&past.view)?, writer: &context.core.origin, time_ms: context.time_ms() };
     if collection.schema.text.is_some() || rights.has_rule() {
         let alone = late.forced_on(late.seen, &*engine)?.view;
-        schema::check(collection, past.view.as_ref(), alone.as_ref())?;
+        rights.check_schema(past.view.as_ref(), alone.as_ref())?;
         rights.judge(working.key(), past.view.as_ref(), alone.as_ref())?;
     }
     let resolver = context.resolver(&collection.policy)?;

@@ -401,7 +401,7 @@ impl DocumentPush<'_> {
             repair(self.context, self.collection, working, self.resolver, &before, &mut deltas);
             let new = settled_view(self.context, self.collection, working, self.resolver, &mut deltas)?;
             self.rights.check_result(working.key(), new.view.as_ref())?;
-            let next = NextVersion { context: self.context, collection: self.collection, working, new: &new };
+            let next = NextVersion { rights: self.rights, working, new: &new };
             next.check_pushed(self.push, changes)?;
             self.rights.judge_merged(working, &deltas[..pushed], new.view.as_ref())?;
             Ok::<_, Problem>(new)

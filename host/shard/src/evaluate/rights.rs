@@ -8,7 +8,7 @@ use skerry_model::problem::Problem;
 use skerry_model::{CollectionId, DocumentKey};
 use skerry_store::OrderedStore;
 
-use super::{Context, WorkingDocument, schema};
+use super::{Context, WorkingDocument};
 use crate::shard::catalog::{Catalog, Collection};
 use crate::shard::mistake::SharedMistake;
 use crate::shard::read;
@@ -62,6 +62,15 @@ impl<'a> WriteRights<'a> {
         Self { checks: authority.checks(), context, collection }
     }
 
+    /// Checks that the restore to which a write belongs is still open. The version of the catalog is a precondition of the write.
+    pub(super) fn check_restore(self) -> Result<(), Problem> {
+        let Some(id) = self.checks.restore else { return Ok(()) };
+        let catalog = &self.context.catalog;
+        let (name, _) =
+            catalog.collection_by_id(self.collection.id).expect("the catalog of a write has its collection");
+        Ok(catalog.restores.check_open(name, id)?)
+    }
+
     /// Checks a merge document before a write. This comes before all other checks, whose answers reveal something.
     pub(super) fn check_present(self, working: &WorkingDocument) -> Result<(), Problem> {
         let mistake = if working.exists { SharedMistake::RightByBase } else { SharedMistake::DeletedIsFree };
@@ -89,9 +98,10 @@ impl<'a> WriteRights<'a> {
 
     /// All checks for the first version of a document.
     pub(super) fn check_creation(self, key: &DocumentKey, view: &View) -> Result<(), Problem> {
+        self.check_restore()?;
         self.check_view(key, None)?;
         self.check_result(key, Some(view))?;
-        schema::check(self.collection, None, Some(view))?;
+        self.check_schema(None, Some(view))?;
         self.judge(key, None, Some(view))
     }
 

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use skerry_channel::authority::SchemaUse;
 use skerry_channel::change::Change;
 use skerry_channel::checked::SchemaDigest;
 use skerry_channel::message::Push;
@@ -14,23 +15,26 @@ use skerry_model::policy::{Chooser, EngineKind, Policy};
 use skerry_model::problem::Problem;
 use skerry_schema::{MergedWrite, Schema};
 
+use super::rights::WriteRights;
 use super::working_document::NewView;
-use super::{Context, WorkingDocument, chooser};
-use crate::shard::catalog::Collection;
+use super::{WorkingDocument, chooser};
 
-pub(super) fn of(collection: &Collection) -> Result<Option<Arc<Schema>>, Problem> {
-    Ok(collection.schema.text.as_ref().map(Schema::compiled).transpose()?)
-}
+impl WriteRights<'_> {
+    /// `None` also if the writer is exempt from the schema.
+    pub(super) fn schema(self) -> Result<Option<Arc<Schema>>, Problem> {
+        let text = self.collection.schema.text.as_ref().filter(|_| self.checks.schema == SchemaUse::Check);
+        Ok(text.map(Schema::compiled).transpose()?)
+    }
 
-/// Checks a write whose writer saw `before`.
-pub(super) fn check(collection: &Collection, before: Option<&View>, after: Option<&View>) -> Result<(), Problem> {
-    of(collection)?.map_or(Ok(()), |schema| schema.check_write(before, after))
+    /// Checks a write whose writer saw `before`.
+    pub(super) fn check_schema(self, before: Option<&View>, after: Option<&View>) -> Result<(), Problem> {
+        self.schema()?.map_or(Ok(()), |schema| schema.check_write(before, after))
+    }
 }
 
 /// A version that a merge document is about to get.
 pub(super) struct NextVersion<'a> {
-    pub(super) context: &'a Context,
-    pub(super) collection: &'a Collection,
+    pub(super) rights: WriteRights<'a>,
     pub(super) working: &'a WorkingDocument,
     pub(super) new: &'a NewView,
 }
@@ -38,13 +42,13 @@ pub(super) struct NextVersion<'a> {
 impl NextVersion<'_> {
     /// Checks a write to the present version.
     pub(super) fn check(&self) -> Result<(), Problem> {
-        check(self.collection, self.working.view.as_ref(), self.new.view.as_ref())
+        self.rights.check_schema(self.working.view.as_ref(), self.new.view.as_ref())
     }
 
     /// Checks changes to past versions. Their writer may have seen conflicts in the order `built_in`.
     pub(super) fn check_merged(&self, deltas: &[&Delta], built_in: Chooser<'static>) -> Result<(), Problem> {
-        let Self { context, collection, working, new } = self;
-        let Some(schema) = of(collection)? else { return Ok(()) };
+        let Self { rights: rights @ WriteRights { context, collection, .. }, working, new } = self;
+        let Some(schema) = rights.schema()? else { return Ok(()) };
         let resolver = context.resolver(&collection.policy)?;
         schema.check_merged(&MergedWrite {
             document: working.document().expect("a collection that merges has a merge document"),
@@ -59,7 +63,8 @@ impl NextVersion<'_> {
     /// Checks changes of an edge. The core cannot compute what the writer of a reapplied change saw, nor a past state
     /// with several writers. There it relies on the edge, if that has checked the write against the present schema.
     pub(super) fn check_pushed(&self, push: &Push, changes: &[(usize, Change)]) -> Result<(), Problem> {
-        let Some(text) = &self.collection.schema.text else { return Ok(()) };
+        let WriteRights { context, collection, .. } = self.rights;
+        let Some(text) = &collection.schema.text else { return Ok(()) };
         let has_other_writers = self.working.document().is_some_and(|document| document.writers().len() > 1);
         let is_trusted = |(at, change): &&(usize, Change)| {
             (has_other_writers || change.original.is_some())
@@ -67,7 +72,7 @@ impl NextVersion<'_> {
         };
         let deltas: Vec<_> =
             changes.iter().filter(|change| !is_trusted(change)).map(|(_, change)| &change.delta).collect();
-        match (self.context.catalog.engine(&self.collection.policy), &self.collection.policy) {
+        match (context.catalog.engine(&collection.policy), &collection.policy) {
             _ if deltas.is_empty() => Ok(()),
             (EngineKind::Json, Policy::Json) => self.check_merged(&deltas, Chooser::Json),
             (EngineKind::Json, _) => self.check_merged(&deltas, Chooser::Lww),

@@ -20,7 +20,7 @@ use skerry_store::OrderedStore;
 use super::base::{self, Based, PastVersion};
 use super::renew::renew_if_overgrown;
 use super::rights::WriteRights;
-use super::schema::{self, NextVersion};
+use super::schema::NextVersion;
 use super::working_document::NewView;
 use super::{Context, WorkingDocument, chooser, storage_problem};
 use crate::evaluate::limits::GROUP_BYTES_MAX;
@@ -126,6 +126,7 @@ pub(super) fn evaluate(
     if working.epoch() == Epoch::ERASED {
         return Err(Problem::erased());
     }
+    rights.check_restore()?;
     if collection.policy.merges() {
         rights.check_present(working)?;
     } else if rights.checks.scope.is_by_content() {
@@ -195,7 +196,7 @@ fn strict(
         }
     };
     rights.check_result(working.key(), view.as_ref())?;
-    if let Some(schema) = schema::of(collection)? {
+    if let Some(schema) = rights.schema()? {
         schema.check_write_with(&|| present_view(rows, collection, working), view.as_ref())?;
     }
     if rights.has_rule() {
@@ -274,7 +275,7 @@ fn merge(
     }
     let new = settled_view(context, collection, working, resolver.as_ref(), &mut deltas).and_then(|new| {
         rights.check_result(working.key(), new.view.as_ref())?;
-        let next = NextVersion { context, collection, working, new: &new };
+        let next = NextVersion { rights, working, new: &new };
         let view = new.view.as_ref();
         if is_checked {
             rights.judge_translated(working, view)?;

@@ -16,6 +16,8 @@ mod problems;
 pub mod restores;
 mod rules;
 pub mod schemas;
+#[doc(hidden)]
+pub mod settings;
 pub mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +37,8 @@ use self::links::{LinkStep, Links};
 use self::restores::{RestoreStep, Restores};
 use self::rules::RuleEntry;
 use self::schemas::SchemaEntry;
-use self::shared::{End, Sharing};
+use self::settings::{CollectionOptions, CollectionSettings};
+use self::shared::Sharing;
 use super::format::{Format, is_default};
 use super::raft::NodeAddress;
 use crate::shard::limits::ENDED_COLLECTIONS_MAX;
@@ -651,15 +654,6 @@ impl Catalog {
         CollectionId::new(u32::try_from(self.version.get()).unwrap_or(u32::MAX))
     }
 
-    fn delete_collection(&mut self, name: &CollectionName) {
-        self.restores.take(name, RestoreStep::Abandon);
-        self.rules.remove(name);
-        self.expiries.remove(name);
-        if let Some(shared) = self.collections.remove(name).as_ref().and_then(Collection::shared) {
-            self.links.ended.insert(shared.birth, End::Deleted);
-        }
-    }
-
     fn activate(&mut self, name: &PluginName, world: World, version: PluginVersion) {
         let digest = version.digest;
         let new = Plugin { world, active: digest, versions: Vec::new(), rolled_back: None, revision: 0 };
@@ -732,22 +726,28 @@ impl Catalog {
     #[must_use]
     pub fn for_edges(&self) -> message::Catalog {
         let profile = |policy| self.profile(self.digest(policy)?).filter(|name| *name != message::FIRST_PROFILE);
-        let collections = self.collections.iter().map(|(name, collection)| message::Collection {
-            id: collection.id,
-            name: name.clone(),
-            policy: collection.policy.clone(),
-            plugin: self.digest(&collection.policy),
-            world: self.world(&collection.policy),
-            template: collection.template.clone(),
-            text: collection.text.clone(),
-            schema: collection.schema.text.clone(),
-            settle: collection.settle,
-            inbox: collection.inbox.clone(),
-            birth: collection.shared().map(|shared| shared.birth.digest()),
-            is_local: collection.sharing == Sharing::Local,
-            profile: profile(&collection.policy).map(str::to_owned),
-            plain_writers: self.has_plain_writers(collection),
-            indexes: collection.indexes.definitions().cloned().collect(),
+        let collections = self.collections.iter().map(|(name, collection)| {
+            // Rules travel beside the catalog, with the roles of the edge. Only the core deletes expired documents.
+            let CollectionSettings { options, schema, indexes, rule: _, expiry: _ } =
+                self.settings_of(name, collection);
+            let CollectionOptions { policy, template, text, settle, inbox, is_local } = options;
+            message::Collection {
+                id: collection.id,
+                name: name.clone(),
+                plugin: self.digest(&policy),
+                world: self.world(&policy),
+                profile: profile(&collection.policy).map(str::to_owned),
+                policy,
+                template,
+                text,
+                schema,
+                settle,
+                inbox,
+                birth: collection.shared().map(|shared| shared.birth.digest()),
+                is_local,
+                plain_writers: self.has_plain_writers(collection),
+                indexes,
+            }
         });
         message::Catalog { version: self.version, collections: collections.collect() }
     }

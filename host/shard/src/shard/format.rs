@@ -45,11 +45,15 @@ impl Format {
     /// Rights have selectors, and travel with writes. Issuers require claims. Collections have write rules, writes
     /// have signatures, and shards list the refused work of edges. Documents can be erased, can expire, and have attachments.
     pub const SELECTORS: Self = Self(16);
+    /// One step creates a collection with all its settings, and the writes of a restore name it. Responses under idempotency
+    /// keys lose erased content.
+    #[doc(hidden)]
+    pub const CUSTODY: Self = Self(17);
 
     /// The newest format that this program can read.
     #[must_use]
     pub fn newest() -> Self {
-        Self(Self::SELECTORS.0 + u16::from(cfg!(debug_assertions) && NEXT_RELEASE.load(Ordering::Relaxed)))
+        Self(Self::CUSTODY.0 + u16::from(cfg!(debug_assertions) && NEXT_RELEASE.load(Ordering::Relaxed)))
     }
 
     /// Whether this program can read the format.

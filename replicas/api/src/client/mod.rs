@@ -17,6 +17,7 @@ mod resolvers;
 mod rules;
 mod schemas;
 mod selectors;
+mod settings;
 mod transactions;
 
 use std::borrow::Cow;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use skerry_channel::authority::Scope;
+use skerry_channel::authority::{Authority, Scope};
 use skerry_channel::rights::Rights;
 
 use skerry_model::CollectionName;
@@ -34,7 +34,7 @@ pub trait SelectedDocuments: Send + Sync + 'static {
     async fn scan(&self, rights: &Rights, collection: CollectionName, scan: Scan) -> Result<Page, Problem>;
 
     /// See [`Documents::write_as`].
-    async fn write(&self, sender: &Principal, at: Address, request: WriteRequest) -> Result<Written, Problem>;
+    async fn write(&self, authority: Authority, at: Address, request: WriteRequest) -> Result<Written, Problem>;
 
     /// The same query, among the documents that the rights cover.
     fn restrict(&self, rights: &Rights, query: &Query) -> Query;
@@ -87,9 +87,19 @@ impl<D: Documents> Served<D> {
         request: WriteRequest,
     ) -> Result<Written, Problem> {
         match sender.filter(|sender| self.must_know(sender)) {
-            Some(sender) => self.selected.documents()?.write(sender, at, request).await,
+            Some(sender) => self.selected.documents()?.write(sender.authority(), at, request).await,
             None => self.documents.write_as(sender.and_then(Principal::user).cloned(), at, request).await,
         }
+    }
+
+    pub(super) async fn write_in_restore(
+        &self,
+        authority: Authority,
+        at: Address,
+        request: WriteRequest,
+    ) -> Result<Written, Problem> {
+        let only_core = || Problem::new(ProblemKind::Malformed, "only a core node takes the header Skerry-Restore");
+        self.selected.0.as_deref().ok_or_else(only_core)?.write(authority, at, request).await
     }
 
     /// Whether a write must come with its sender. Without one, it is a write of the operator.

@@ -38,7 +38,7 @@ impl Authority {
     #[must_use]
     pub const fn encoded_writer(&self) -> Option<&User> {
         match self {
-            Self::Client { signature, .. } => Some(signature.encoded()),
+            Self::Client { signature, .. } | Self::Restore { signature, .. } => Some(signature.encoded()),
             Self::UnsignedClient { user, .. } => user.as_ref(),
             Self::Expiry => None,
         }
@@ -49,7 +49,17 @@ impl Authority {
     pub fn without_signature(self) -> Self {
         match self {
             Self::Client { signature, scope } => Self::UnsignedClient { user: signature.encoded().signed_in(), scope },
+            Self::Restore { .. } => self.without_restore().without_signature(),
             Self::UnsignedClient { .. } | Self::Expiry => self,
+        }
+    }
+
+    /// Before format 17, a restore writes like any client.
+    #[must_use]
+    pub fn without_restore(self) -> Self {
+        match self {
+            Self::Restore { signature, id: _ } => Self::Client { signature, scope: Scope::KeyChecked },
+            Self::Client { .. } | Self::UnsignedClient { .. } | Self::Expiry => self,
         }
     }
 }

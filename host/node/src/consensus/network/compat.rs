@@ -10,10 +10,9 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::messages::maintenance::StalledJob;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use skerry_channel::authority::{Authority, Scope};
+use skerry_channel::authority::{Authority, Scope, Signature};
 use skerry_channel::rights::Rights;
 use skerry_channel::user::User;
 use skerry_model::problem::Problem;
@@ -23,6 +22,7 @@ use super::call::{PeerCall, PeerReply, TransactionSender};
 use super::hello::refusal_of_removed;
 use super::message::{Request, Response};
 use super::wire;
+use crate::messages::maintenance::StalledJob;
 use crate::shard::DocumentId;
 use crate::shard::catalog::attachments::FileStore;
 use crate::shard::catalog::change::SettingStep;
@@ -59,6 +59,9 @@ struct Additions {
     store: Option<Box<FileStore>>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     stalled_jobs: bool,
+    /// The restore to which a write belongs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    restore: Option<Nonce>,
 }
 
 /// Without an addition, it has the bytes of a [`Reply`](super::message::Reply).
@@ -98,7 +101,14 @@ impl Additions {
                 PeerCall::Write { authority: Authority::decode(None, self.take_scope()), at, request }
             }
             Request::WriteAs(user, at, request) => {
-                PeerCall::Write { authority: Authority::decode(Some(user), self.take_scope()), at, request }
+                let authority = match self.restore.and_then(|id| Some((Signature::decode(&user)?, id))) {
+                    Some((signature, id)) => {
+                        self.restore = None;
+                        Authority::Restore { signature, id }
+                    }
+                    None => Authority::decode(Some(user), self.take_scope()),
+                };
+                PeerCall::Write { authority, at, request }
             }
             Request::Transaction(request) => {
                 let sender = TransactionSender { scope: self.take_scope(), consumes: self.consumes.take() };
@@ -143,6 +153,7 @@ impl Additions {
             PeerCall::Base(request) => request,
             PeerCall::Write { authority, at, request } => {
                 self.put_scope(authority.scope());
+                self.restore = authority.checks().restore;
                 match authority.encoded_writer() {
                     Some(user) => Request::WriteAs(user.clone(), at, request),
                     None => Request::Write(at, request),

@@ -11,7 +11,7 @@ use crate::shard::format::Format;
 use crate::shard::log_effect::{Admission, LogEffect};
 use crate::shard::record::Effect;
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum CatalogChange {
     Base(CatalogStep),
     Setting(SettingStep),
@@ -30,6 +30,12 @@ pub enum SettingStep {
         expiry: Option<Expiry>,
     },
     SetFileStore(FileStore),
+    /// Several changes of one collection, under one version of the catalog. So no writer finds a new collection without its schema
+    /// or its rule. Only the first part may create the collection.
+    Together {
+        name: CollectionName,
+        parts: Vec<CatalogChange>,
+    },
 }
 
 /// What a change needs before it may be logged.
@@ -78,6 +84,7 @@ impl SettingStep {
             Self::SetRule { .. } => row(Format::SELECTORS, "write rules", Refuse),
             Self::SetExpiry { .. } => row(Format::SELECTORS, "expiries", Refuse),
             Self::SetFileStore(_) => row(Format::SELECTORS, "attachments", Refuse),
+            Self::Together { .. } => row(Format::CUSTODY, "restores of all settings", Refuse),
         }
     }
 }
@@ -96,9 +103,22 @@ impl CatalogChange {
     pub const fn collection(&self) -> Option<&CollectionName> {
         match self {
             Self::Base(step) => step.collection(),
-            Self::Setting(SettingStep::SetRule { name, .. } | SettingStep::SetExpiry { name, .. }) => Some(name),
+            Self::Setting(
+                SettingStep::SetRule { name, .. }
+                | SettingStep::SetExpiry { name, .. }
+                | SettingStep::Together { name, .. },
+            ) => Some(name),
             Self::Setting(SettingStep::SetFileStore(_)) => None,
         }
+    }
+
+    /// The released steps that the change consists of or contains.
+    pub fn steps(&self) -> impl Iterator<Item = &CatalogStep> {
+        let parts = match self {
+            Self::Setting(SettingStep::Together { parts, .. }) => parts.as_slice(),
+            Self::Base(_) | Self::Setting(_) => std::slice::from_ref(self),
+        };
+        parts.iter().filter_map(|part| if let Self::Base(step) = part { Some(step) } else { None })
     }
 
     /// The effect that takes a catalog to `version`.
@@ -125,32 +145,53 @@ impl From<SettingStep> for CatalogChange {
 
 #[doc(hidden)]
 impl Catalog {
-    /// Whether a change has to be proposed. `false` if it would change nothing.
+    /// The part of a change that has to be proposed. `None` if it would change nothing.
     ///
     /// # Errors
     /// Why the change is refused.
-    pub fn check_change(&self, change: &CatalogChange) -> Result<bool, Problem> {
-        match change {
-            CatalogChange::Base(step) => Ok(self.check(step)?),
-            CatalogChange::Setting(SettingStep::SetRule { name, plugin }) => self.check_rule(name, plugin.as_ref()),
-            CatalogChange::Setting(SettingStep::SetExpiry { name, expiry }) => self.check_expiry(name, expiry.as_ref()),
-            CatalogChange::Setting(SettingStep::SetFileStore(store)) => self.check_file_store(store),
-        }
+    pub fn necessary(&self, change: CatalogChange) -> Result<Option<CatalogChange>, Problem> {
+        let is_necessary = match &change {
+            CatalogChange::Base(step) => self.check(step)?,
+            CatalogChange::Setting(SettingStep::SetRule { name, plugin }) => self.check_rule(name, plugin.as_ref())?,
+            CatalogChange::Setting(SettingStep::SetExpiry { name, expiry }) => {
+                self.check_expiry(name, expiry.as_ref())?
+            }
+            CatalogChange::Setting(SettingStep::SetFileStore(store)) => self.check_file_store(store)?,
+            CatalogChange::Setting(SettingStep::Together { name, parts }) => return self.necessary_parts(name, parts),
+        };
+        Ok(is_necessary.then_some(change))
     }
 
-    /// The catalog after a change that [`Self::check_change`] has allowed. A change that no longer fits raises only the version.
+    fn necessary_parts(&self, name: &CollectionName, all: &[CatalogChange]) -> Result<Option<CatalogChange>, Problem> {
+        let mut catalog = self.clone();
+        let mut parts = Vec::new();
+        for part in all {
+            if let Some(part) = catalog.necessary(part.clone())? {
+                catalog = catalog.after_change(&part);
+                parts.push(part);
+            }
+        }
+        Ok((!parts.is_empty()).then(|| SettingStep::Together { name: name.clone(), parts }.into()))
+    }
+
+    /// The catalog after a change that [`Self::necessary`] has returned. A change that no longer fits raises only the version.
     #[must_use]
     pub fn after_change(&self, change: &CatalogChange) -> Self {
         let step = match change {
             CatalogChange::Base(step) => return self.after(step),
             CatalogChange::Setting(step) => step,
         };
-        let mut next = Self { version: self.version.next(), ..self.clone() };
+        let mut next = self.clone();
         match step {
             SettingStep::SetRule { name, plugin } => next.set_rule(name, plugin.as_ref()),
             SettingStep::SetExpiry { name, expiry } => next.set_expiry(name, expiry.as_ref()),
             SettingStep::SetFileStore(store) => next.file_store = Some(store.clone()),
+            SettingStep::Together { name: _, parts } => {
+                for part in parts {
+                    next = Self { version: self.version, ..next.after_change(part) };
+                }
+            }
         }
-        next
+        Self { version: self.version.next(), ..next }
     }
 }

@@ -14,6 +14,9 @@ pub struct Expiry {
     pub after_seconds: u64,
     /// On any other timeline it pauses, or restored documents would vanish at once.
     pub timeline: Timeline,
+    /// Whether it has returned with a restored collection. Then it pauses for the same reason.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restored: bool,
 }
 
 #[doc(hidden)]
@@ -26,7 +29,11 @@ impl Catalog {
     /// Why this cluster deletes nothing by an expiry.
     #[must_use]
     pub fn expiry_pause(&self, name: &CollectionName, timeline: Timeline) -> Option<&'static str> {
-        if self.expiry(name)?.timeline != timeline {
+        let expiry = self.expiry(name)?;
+        if expiry.is_restored {
+            return Some("the collection was restored: set it again");
+        }
+        if expiry.timeline != timeline {
             return Some("the cluster was restored: set it again");
         }
         let is_away = self.links.check_home(name, self.collection(name)?).is_err();

@@ -46,12 +46,17 @@ impl Restores {
         Err(Problem::new(ProblemKind::Locked, detail))
     }
 
+    /// Checks that a restore still has its fence.
+    pub(crate) fn check_open(&self, name: &CollectionName, id: Nonce) -> Result<(), Error> {
+        if self.0.get(name) == Some(&id) { Ok(()) } else { Err(Error::RestoreSuperseded(name.clone())) }
+    }
+
     pub(super) fn check(&self, name: &CollectionName, step: RestoreStep) -> Result<bool, Error> {
         let running = self.0.get(name).copied();
         match step {
             RestoreStep::Begin(id) => Ok(running != Some(id)),
-            RestoreStep::Finish(id) if running != Some(id) => Err(Error::RestoreSuperseded(name.clone())),
-            RestoreStep::Finish(_) | RestoreStep::Abandon => Ok(running.is_some()),
+            RestoreStep::Finish(id) => self.check_open(name, id).map(|()| true),
+            RestoreStep::Abandon => Ok(running.is_some()),
         }
     }
 

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::settings::{CollectionOptions, CollectionSettings};
 use serde::{Deserialize, Serialize};
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
 use skerry_model::automerge_id::Inbox;
@@ -203,7 +204,10 @@ impl Catalog {
     #[must_use]
     pub fn for_clusters(&self) -> SharedCatalog {
         let collections = self.collections.iter().filter_map(|(name, collection)| {
-            let Collection { policy, template, text, settle, inbox, .. } = collection.clone();
+            // The schema, the indexes and the rule travel under revisions of their own. Only the home deletes expired documents.
+            let CollectionSettings { options, schema: _, indexes: _, rule: _, expiry: _ } =
+                self.settings_of(name, collection);
+            let CollectionOptions { policy, template, text, settle, inbox, is_local: _ } = options;
             let pinned = match &policy {
                 Policy::Plugin { name, pinned: Some(digest) } => self.plugins.get(name)?.version(*digest).cloned(),
                 _ => None,

@@ -209,7 +209,7 @@ where
             if at > scn {
                 return Ok(catalog);
             }
-            if step.collection() == Some(name) {
+            if step.collection() == Some(name) || step.steps().any(is_needed_for_rules) {
                 catalog = catalog.after_change(&step);
             } else {
                 catalog.version = catalog.version.next();
@@ -219,6 +219,14 @@ where
             return Ok(catalog);
         }
     }
+}
+
+/// A cluster takes the rule of a linked cluster only if it has the format and the plugin.
+const fn is_needed_for_rules(step: &CatalogStep) -> bool {
+    matches!(
+        step,
+        CatalogStep::RaiseFormat(_) | CatalogStep::ActivatePlugin { .. } | CatalogStep::Links(LinkStep::Plugin { .. })
+    )
 }
 
 /// The name of a collection, also of a deleted one. `None` if the shard has not created it.
@@ -241,11 +249,10 @@ pub fn foreign_birth<E>(rows: &(impl OrderedStore + ?Sized), collection: Collect
 where
     E: From<skerry_store::Error> + From<Unreadable>,
 {
-    let row = rows.get(&step_key(CatalogVersion::new(collection.get().into())))?;
-    Ok(match row.map(|row| decode_change(&row)).transpose()? {
-        Some((_, CatalogChange::Base(CatalogStep::Links(LinkStep::Collection { settings, .. })))) => {
-            Some(settings.shared.birth)
-        }
+    let Some(row) = rows.get(&step_key(CatalogVersion::new(collection.get().into())))? else { return Ok(None) };
+    let (_, creation) = decode_change(&row)?;
+    Ok(match creation.steps().next() {
+        Some(CatalogStep::Links(LinkStep::Collection { settings, .. })) => Some(settings.shared.birth),
         _ => None,
     })
 }

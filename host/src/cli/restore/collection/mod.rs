@@ -2,12 +2,15 @@
 //! values of all that differ.
 //!
 //! 1. **Examine** all collections, and refuse the whole restore if anything would stop one.
-//! 2. **Fence** them. No transaction may be undone in part, so the cluster commits none on them meanwhile.
-//! 3. **Write** each document that differs, even if a plain write has changed it since the comparison.
+//! 2. **Fence** them. No transaction may be undone in part, so the cluster commits none on them meanwhile. A deleted collection
+//!    returns in the same step, with all its settings.
+//! 3. **Write** each document that differs, even if a plain write has changed it since the comparison. These writes name the fence, so
+//!    an administrator's restore passes the rule and the schema that stop other writers.
 //! 4. **End** the fences, once all collections are restored.
 //!
 //! Each step can be repeated, so the same command continues an interrupted restore.
 
+mod compat;
 mod differences;
 mod past;
 mod report;
@@ -24,7 +27,7 @@ use skerry_model::{CollectionName, document};
 
 pub use self::past::Past;
 use self::report::Report;
-use self::target::{Target, needs_settings};
+use self::target::Target;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -55,8 +58,8 @@ pub enum Error {
     Invalid { name: CollectionName, documents: String, first: String },
     #[error(
         "{reason}. The restore may be done in part, and keep transactions out: run this command again, or keep the \
-         documents as they are with skerry restore --collection {names} --abandon. If a write rule has refused a document, first \
-         run skerry collection remove-rule"
+         documents as they are with skerry restore --collection {names} --abandon. If a write rule has refused a document, \
+         restore as an administrator"
     )]
     Unfinished { names: String, reason: Box<Error> },
     #[error("cannot write the output: {0}")]
@@ -67,7 +70,7 @@ pub enum Error {
 #[derive(Debug, Clone)]
 pub struct Wanted {
     pub names: Vec<CollectionName>,
-    /// Another collection that gets the old documents. Its present documents stay. Only with one name.
+    /// Another collection that gets the old documents, and keeps its present ones. `names` must then have a single name.
     pub into: Option<CollectionName>,
     pub is_preview: bool,
 }
@@ -97,7 +100,7 @@ pub async fn restore(surroundings: Surroundings<'_>, wanted: &Wanted, past: Past
     let Surroundings { client, output, .. } = surroundings;
     let (mut targets, into, is_preview) = (Vec::new(), wanted.into.as_ref(), wanted.is_preview);
     for name in &wanted.names {
-        targets.push(patiently("checking", Target::examine(surroundings, &past, (name, into))).await?);
+        targets.push(patiently("checking", Target::examine(surroundings, &past, name, into)).await?);
     }
     let reports = if is_preview {
         patiently("comparing", restore_all(&targets, true)).await?
@@ -129,7 +132,7 @@ pub async fn restore(surroundings: Surroundings<'_>, wanted: &Wanted, past: Past
 /// Ends the interrupted restore of a collection.
 pub(super) async fn abandon(client: &Client, name: &CollectionName, output: Output) -> Result<(), Error> {
     // A restore can also be abandoned where none can begin.
-    let lacks_schema = client.restore_of(name).await.is_ok_and(|open| open.is_some_and(needs_settings));
+    let lacks_schema = client.restore_of(name).await.is_ok_and(|open| open.is_some_and(compat::needs_settings));
     client.end_restore(name, None).await?;
     if lacks_schema {
         output.warn(&format!("the restore has created {name}, and may not have set its schema and indexes"));
@@ -158,7 +161,7 @@ async fn carry_out(targets: &[Target<'_>]) -> Result<Vec<Report>, Error> {
     }
     let reports = restore_all(targets, false).await?;
     for target in targets {
-        target.end().await?;
+        target.finish().await?;
     }
     Ok(reports)
 }

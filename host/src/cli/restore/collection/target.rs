@@ -1,30 +1,23 @@
 //! One collection of a restore: what would stop it, and the steps before and after its documents.
 
 use futures::stream::{self, StreamExt as _};
-use serde_json::{Map, Value};
-use skerry_api::bodies::CollectionSpec;
+use serde_json::Map;
 use skerry_api::cli::Output;
 use skerry_api::client::Client;
+use skerry_api::settings::Settings;
 use skerry_model::document::View;
-use skerry_model::index::IndexDefinition;
 use skerry_model::policy::{Policy, World};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Consistency, Moment};
-use skerry_model::{CollectionName, Nonce, PluginName};
+use skerry_model::{CollectionName, Nonce, PluginDigest, PluginName};
 use skerry_schema::Schema;
 
 use super::differences::{Difference, Differences};
 use super::past::Past;
 use super::report::{Documents, Report};
 use super::writer::Writer;
-use super::{Error, Surroundings, has_kind};
-
-/// The id of a restore begins with this if the collection still needs its old schema, indexes and rule. So the next run knows it.
-const NEEDS_SETTINGS: &[u8] = b"settings";
-
-pub(super) fn needs_settings(id: Nonce) -> bool {
-    id.as_bytes().starts_with(NEEDS_SETTINGS)
-}
+use super::{Error, Surroundings, compat, has_kind};
+use crate::cli::expiry;
 
 pub(super) struct Target<'a> {
     client: &'a Client,
@@ -34,28 +27,26 @@ pub(super) struct Target<'a> {
     /// The collection that gets the documents.
     pub(super) written: &'a CollectionName,
     only_missing: bool,
-    spec: CollectionSpec,
     pub(super) is_missing: bool,
+    /// The settings that `written` has after the restore.
+    settings: Settings,
+    setup: Setup,
     /// The plugin of a missing collection, if only the archive has it.
     missing_plugin: Option<PluginName>,
-    /// The old schema, indexes and rule. `None` if the collection keeps its present ones.
-    settings: Option<Settings>,
     was_open: bool,
     /// The id under which transactions are kept out.
     fence: Option<Nonce>,
 }
 
-#[derive(Default, PartialEq)]
-struct Settings {
-    schema: Option<Map<String, Value>>,
-    indexes: Vec<IndexDefinition>,
-    rule: Option<PluginName>,
-}
-
-impl Settings {
-    async fn of(past: &Past<'_>, name: &CollectionName) -> Result<Self, Error> {
-        Ok(Self { schema: past.schema(name).await?, indexes: past.indexes(name).await?, rule: past.rule(name).await? })
-    }
+/// How a collection gets its settings.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Setup {
+    /// It keeps the present ones.
+    Keep,
+    /// It gets the old ones in the step that begins the restore with this id.
+    AtOnce(Nonce),
+    /// It gets the old ones as `compat.rs` describes.
+    OneByOne(Nonce),
 }
 
 impl<'a> Target<'a> {
@@ -63,15 +54,17 @@ impl<'a> Target<'a> {
     pub(super) async fn examine(
         Surroundings { client, output, random }: Surroundings<'a>,
         past: &'a Past<'a>,
-        (name, into): (&'a CollectionName, Option<&'a CollectionName>),
+        name: &'a CollectionName,
+        into: Option<&'a CollectionName>,
     ) -> Result<Self, Error> {
-        let (old_spec, written) = (past.spec(name).await?, into.unwrap_or(name));
-        let present = match client.collection(written).await {
-            Err(error) if has_kind(&error, ProblemKind::CollectionNotFound) => None,
-            found => Some(found?.spec),
-        };
+        let written = into.unwrap_or(name);
+        let mut old = past.settings(name).await?;
         // A cluster has only one inbox.
-        let created = CollectionSpec { inbox: old_spec.inbox.clone().filter(|_| into.is_none()), ..old_spec };
+        old.options.inbox.take_if(|_| into.is_some());
+        let present = match client.settings(written, None).await {
+            Err(error) if has_kind(&error, ProblemKind::CollectionNotFound) => None,
+            found => Some(found?),
+        };
         let open = if present.is_some() { client.restore_of(written).await? } else { None };
         let mut target = Self {
             client,
@@ -81,33 +74,36 @@ impl<'a> Target<'a> {
             written,
             only_missing: into.is_some(),
             is_missing: present.is_none(),
-            spec: present.unwrap_or_else(|| created.clone()),
+            settings: present.unwrap_or_else(|| old.clone()),
+            setup: Setup::Keep,
             missing_plugin: None,
-            settings: None,
             was_open: open.is_some(),
             fence: None,
         };
-        target.missing_plugin = target.check_policy(&created.policy).await?;
+        target.missing_plugin = target.check_policy(&old.options.policy).await?;
         target.check_inbox().await?;
-        let old = Settings::of(past, name).await?;
-        if old != Settings::default()
-            && (target.is_missing || open.is_some_and(needs_settings) || target.is_just_created(&created).await?)
-        {
-            target.settings = Some(old);
+        let id = Nonce::from_bytes(random.id());
+        let gets_settings =
+            target.is_missing || open.is_some_and(compat::needs_settings) || target.is_just_created(&old).await?;
+        // An earlier run has checked the documents, or has set this schema itself.
+        let has_passed = target.was_open && target.settings.schema == old.schema;
+        target.check_documents(gets_settings || has_passed).await?;
+        if gets_settings {
+            let is_older = compat::is_older(client).await?;
+            target.setup = if is_older { Setup::OneByOne(compat::needing_settings(id)) } else { Setup::AtOnce(id) };
+            target.settings = Settings { options: target.settings.options, ..old };
         }
-        target.check_documents().await?;
-        let mut id = random.id();
-        if target.settings.is_some() {
-            id[..NEEDS_SETTINGS.len()].copy_from_slice(NEEDS_SETTINGS);
-        }
-        // A restore into another collection undoes no transaction.
-        target.fence = (into.is_none() || target.settings.is_some()).then(|| Nonce::from_bytes(id));
+        target.fence = match target.setup {
+            Setup::AtOnce(id) | Setup::OneByOne(id) => Some(id),
+            // A restore into another collection undoes no transaction.
+            Setup::Keep => (into.is_none() || target.was_open).then_some(id),
+        };
         Ok(target)
     }
 
     /// Checks that the documents can get their old values. Returns the plugin that must be deployed first.
     async fn check_policy(&self, old: &Policy) -> Result<Option<PluginName>, Error> {
-        let policy = &self.spec.policy;
+        let policy = &self.settings.options.policy;
         let Policy::Plugin { name, pinned } = policy else {
             if matches!(policy, Policy::Counter | Policy::Set) && policy != old {
                 return Err(Error::OtherPolicy {
@@ -132,23 +128,23 @@ impl<'a> Target<'a> {
     }
 
     async fn check_inbox(&self) -> Result<(), Error> {
-        if !self.is_missing || self.spec.inbox.is_none() {
+        if !self.is_missing || self.settings.options.inbox.is_none() {
             return Ok(());
         }
         let other = self.client.collections().await?.collections.into_iter().find(|it| it.spec.inbox.is_some());
         other.map_or(Ok(()), |other| Err(Error::Inbox { name: self.name.clone(), other: other.name }))
     }
 
-    /// Whether the collection is empty and has only its old options. An earlier run may have stopped right after creating it.
-    async fn is_just_created(&self, created: &CollectionSpec) -> Result<bool, Error> {
+    /// Whether an administrator restores an empty collection that has only its old options, and lacks other old settings.
+    async fn is_just_created(&self, old: &Settings) -> Result<bool, Error> {
         let present = Past { client: self.client, moment: None };
-        if self.spec != *created
-            || Settings::of(&present, self.written).await? != Settings::default()
+        if self.settings == *old
+            || self.settings != Settings::bare(old.options.clone())
             || present.documents(self.written).boxed().next().await.transpose()?.is_some()
         {
             return Ok(false);
         }
-        // That run had the right admin, which this request needs too.
+        // This request changes nothing, and needs the right admin.
         match self.client.try_schema(self.written, &Map::new(), None).await {
             Err(error) if has_kind(&error, ProblemKind::NotAllowed) => Ok(false),
             tried => Ok(tried.map(|_| true)?),
@@ -156,14 +152,11 @@ impl<'a> Target<'a> {
     }
 
     /// Checks that the old documents are still there, and that a schema which stays takes them.
-    async fn check_documents(&self) -> Result<(), Error> {
-        let present = Past { client: self.client, moment: None };
-        let is_replaced = self.is_missing || self.settings.as_ref().is_some_and(|it| it.schema.is_some());
-        let schema = if is_replaced { None } else { present.schema(self.written).await? };
-        let Some(schema) = schema else {
+    async fn check_documents(&self, skips_schema: bool) -> Result<(), Error> {
+        let Some(schema) = self.settings.schema.as_ref().filter(|_| !skips_schema) else {
             return Ok(self.past.documents(self.name).boxed().next().await.transpose().map(drop)?);
         };
-        let schema = Schema::compiled(&View::of(&schema)?)?;
+        let schema = Schema::compiled(&View::of(schema)?)?;
         let (mut differences, mut refused, mut first) = (self.differences(true), Documents::default(), None::<Problem>);
         while let Some(difference) = differences.next().await? {
             let (old, new) = match &difference {
@@ -200,65 +193,74 @@ impl<'a> Target<'a> {
         if self.was_open { Ok(()) } else { self.end().await }
     }
 
-    /// Creates a missing collection, with its plugin and indexes.
+    /// Gives the collection its old settings, with their plugins. Creates it if it is missing.
     pub(super) async fn prepare(&self) -> Result<(), Error> {
-        if let (Some(name), Policy::Plugin { pinned, .. }) = (&self.missing_plugin, &self.spec.policy) {
+        if let (Some(name), Policy::Plugin { pinned, .. }) = (&self.missing_plugin, &self.settings.options.policy) {
             let digest = pinned.unwrap_or(self.past.client.plugin(name).await?.active);
             // An earlier collection of this restore may have brought it.
             let present = self.client.plugin(name).await.ok();
             if present.is_none_or(|plugin| plugin.versions.iter().all(|version| version.digest != digest)) {
-                self.client.deploy(name, self.past.client.plugin_component(name, &digest).await?).await?;
+                self.deploy(name, digest).await?;
             }
         }
-        if self.is_missing {
-            self.client.put_collection(self.written, &self.spec).await?;
-            self.fence().await?;
+        if let Some(plugin) = self.settings.rule.as_ref().filter(|_| self.setup != Setup::Keep)
+            && self.client.plugin(plugin).await.is_err_and(|error| has_kind(&error, ProblemKind::PluginNotFound))
+        {
+            self.deploy(plugin, self.past.client.plugin(plugin).await?.active).await?;
         }
-        let Some(Settings { schema, indexes, rule }) = &self.settings else { return Ok(()) };
-        // An earlier run may have set it already.
-        if schema.is_some() && !self.is_missing {
-            self.client.remove_schema(self.written).await?;
+        match self.setup {
+            Setup::Keep => Ok(()),
+            Setup::AtOnce(id) => Ok(self.client.restore_settings(self.written, &self.settings, id).await?),
+            Setup::OneByOne(id) => compat::begin(self.client, self.written, &self.settings, id).await,
         }
-        if let Some(plugin) = rule {
-            if self.client.plugin(plugin).await.is_err_and(|error| has_kind(&error, ProblemKind::PluginNotFound)) {
-                let digest = self.past.client.plugin(plugin).await?.active;
-                self.client.deploy(plugin, self.past.client.plugin_component(plugin, &digest).await?).await?;
-            }
-            self.client.remove_rule(self.written).await?;
-        }
-        for index in indexes {
-            self.client.create_index(self.written, index).await?;
-        }
-        Ok(())
+    }
+
+    async fn deploy(&self, name: &PluginName, digest: PluginDigest) -> Result<(), Error> {
+        let component = self.past.client.plugin_component(name, &digest).await?;
+        Ok(self.client.deploy(name, component).await.map(drop)?)
     }
 
     /// Writes the old documents, or only compares them.
     pub(super) async fn restore(&self, is_preview: bool) -> Result<Report, Error> {
-        let Self { client, output, written: target, only_missing, .. } = *self;
-        let (policy, has_template) = (self.spec.policy.clone(), self.spec.template.is_some());
+        let client = self.fence.into_iter().fold(self.client.clone(), Client::restoring);
         let writer = Writer {
-            client,
-            output,
-            target,
+            client: &client,
+            output: self.output,
+            target: self.written,
             source: (self.past, self.name),
-            policy,
-            has_template,
-            only_missing,
+            policy: self.settings.options.policy.clone(),
+            has_template: self.settings.options.template.is_some(),
+            only_missing: self.only_missing,
             is_preview,
         };
-        let report = writer.undo_all(self.differences(!(self.is_missing && is_preview))).await?;
-        // Rule and schema come last, because they may refuse old documents.
-        if let Some(plugin) = self.settings.as_ref().and_then(|it| it.rule.as_ref()).filter(|_| !is_preview) {
-            client.set_rule(target, plugin).await?;
-        }
-        if let Some(schema) = self.settings.as_ref().and_then(|it| it.schema.as_ref()).filter(|_| !is_preview) {
-            client.set_schema(target, schema).await?;
-        }
-        Ok(report)
+        writer.undo_all(self.differences(!(self.is_missing && is_preview))).await
     }
 
+    /// Lets transactions in again.
     pub(super) async fn end(&self) -> Result<(), Error> {
         let Some(id) = self.fence else { return Ok(()) };
         Ok(self.client.end_restore(self.written, Some(id)).await?)
+    }
+
+    /// Completes the settings once all documents are back, and warns of an expiry that does not run.
+    pub(super) async fn finish(&self) -> Result<(), Error> {
+        let name = self.written;
+        if let Setup::OneByOne(_) = self.setup {
+            compat::finish(self.client, name, &self.settings).await?;
+        }
+        self.end().await?;
+        // An interrupted run may have set it.
+        let is_restored = self.setup != Setup::Keep || self.was_open;
+        if let Some(rule) = self.settings.expiry.as_ref().filter(|_| is_restored) {
+            let status = self.client.expiry(name).await.unwrap_or_default();
+            if status.expiry.is_none() || status.paused.is_some() {
+                self.output.warn(&format!(
+                    "the expiry of {name} ({}) does not run, because it could delete the restored documents at once: check \
+                     them, and then set it again with skerry collection set-expiry",
+                    expiry::describe(rule)
+                ));
+            }
+        }
+        Ok(())
     }
 }

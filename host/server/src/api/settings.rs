@@ -1,0 +1,92 @@
+//! `/v1/collections/{c}/settings`.
+
+use axum::Router;
+use axum::extract::{DefaultBodyLimit, State};
+use axum::http::StatusCode;
+use axum::routing::get;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::Value;
+use skerry_api::extract::{Named, Parameters};
+use skerry_api::lifecycle::ExpiryRule;
+use skerry_api::limits::SCHEMA_BODY_BYTES_MAX;
+use skerry_api::openapi::OpenApi;
+use skerry_api::payload::JsonBody;
+use skerry_api::problem::ProblemResponse;
+use skerry_api::respond::Json;
+use skerry_api::settings::{SETTINGS, Settings};
+use skerry_model::CollectionName;
+use skerry_model::document::{self, View};
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::Moment;
+
+use super::collections::{self, ShowParameters, checked_options, spec_of};
+use super::{Services, restores};
+use crate::documents::requests::NOW;
+use crate::shard::catalog::settings::CollectionSettings;
+
+const BODY_BYTES_MAX: usize = collections::BODY_BYTES_MAX + SCHEMA_BODY_BYTES_MAX;
+
+pub(super) fn routes(services: Services) -> Router {
+    let routes = Router::new().route(SETTINGS, get(show).put(restore));
+    routes.layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).with_state(services)
+}
+
+pub(super) fn describe_routes(api: &mut OpenApi) {
+    use ProblemKind::{CollectionExists, CollectionNotFound, NotWritableHere, PastHorizon, PluginNotFound, Refused};
+    let mut show = api.get(SETTINGS, "Shows all settings of a collection");
+    show.query::<ShowParameters>().answers::<Settings>(200).problems(&[CollectionNotFound, PastHorizon]);
+    let mut restore = api.put(SETTINGS, "Creates a collection with all its settings, and begins its restore");
+    restore.query::<RestoreParameters>().takes::<Settings>().answers_empty(204);
+    restore.problems(&[CollectionExists, CollectionNotFound, NotWritableHere, PluginNotFound, Refused]);
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct RestoreParameters {
+    /// The id of the restore.
+    #[schemars(regex(pattern = restores::ID))]
+    restore: String,
+}
+
+async fn show(
+    State(Services { documents, .. }): State<Services>,
+    Named(name): Named<CollectionName>,
+    Parameters(ShowParameters { as_of }): Parameters<ShowParameters>,
+) -> Result<Json<Settings>, ProblemResponse> {
+    let moment = as_of.filter(|moment| moment != NOW).map(Moment);
+    let CollectionSettings { options, schema, indexes, rule, expiry } =
+        documents.settings(&name, moment.as_ref()).await?;
+    Ok(Json(Settings {
+        options: spec_of(options),
+        schema: schema.map(|schema| schema.object()).transpose().map_err(Problem::from)?,
+        indexes,
+        rule,
+        expiry: expiry.map(|expiry| ExpiryRule { field: expiry.field, after_seconds: expiry.after_seconds }),
+    }))
+}
+
+async fn restore(
+    State(services): State<Services>,
+    Named(name): Named<CollectionName>,
+    Parameters(RestoreParameters { restore }): Parameters<RestoreParameters>,
+    JsonBody(settings): JsonBody<Settings>,
+) -> Result<StatusCode, ProblemResponse> {
+    let id = restore.parse()?;
+    let settings = checked(&services, settings).await?;
+    services.transactions.begin_restore(&name, settings.restoration(&name, id)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Makes the checks that the routes for single settings make before they change the catalog.
+async fn checked(services: &Services, settings: Settings) -> Result<CollectionSettings, Problem> {
+    let Settings { options, schema, indexes, rule, expiry } = settings;
+    let options = checked_options(options)?;
+    let catalog = services.node.newest_catalog().await?;
+    services.plugins.check_policy(&catalog, &options.policy).await?;
+    services.plugins.check_rule(&catalog, rule.as_ref()).await?;
+    let schema = schema.map(|schema| View::of(&document::check(Value::Object(schema))?)).transpose()?;
+    services.documents.check_schema(schema.as_ref()).await?;
+    let expiry = expiry.map(|rule| services.lifecycle().checked_expiry(rule)).transpose()?;
+    Ok(CollectionSettings { options, schema, indexes, rule, expiry })
+}

@@ -181,7 +181,9 @@ fn a_damaged_unsent_file_is_reported_until_its_name_is_removed() {
     sample.attach(&edge.url(), "1");
     sample.copies_in(edge.data()).iter().for_each(|blob| std::fs::remove_file(blob).unwrap());
     at_edge(&edge, &["online"]);
-    assert!(run(BINARIES.edge, &edge.url(), &["sync"]).unwrap_err().contains("damaged at this edge"));
+    let error = run(BINARIES.edge, &edge.url(), &["sync"]).unwrap_err();
+    assert!(error.contains("damaged at this edge"), "{error}");
+    assert!(!error.contains("the core refused"), "{error}");
     at_edge(&edge, &["put", "orders", "1", "{}"]);
     at_edge(&edge, &["sync"]);
     assert_eq!(progress(&edge)["unsent"], 0);

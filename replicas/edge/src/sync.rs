@@ -44,8 +44,8 @@ pub enum Error {
     /// The core did not answer.
     #[error(transparent)]
     Core(#[from] core_client::Error),
-    /// The core refused the request.
-    #[error("the core refused the request ({}): {}", .0.kind, .0.detail)]
+    /// The core refused a request, or this edge cannot send a transaction or an attachment.
+    #[error("the sync did not finish ({}): {}", .0.kind, .0.detail)]
     Refused(Refusal),
     /// Another edge has the name of this edge.
     #[error("another edge already uses the name of this edge: continuing under a new name")]

@@ -121,3 +121,16 @@ fn events_announce_new_versions() {
     assert_ne!(first["shards"][0]["scn"], second["shards"][0]["scn"]);
     assert_eq!(first["timeline"], second["timeline"]);
 }
+
+#[test]
+fn the_log_names_the_url_that_leads_to_another_cluster() {
+    let home = Cluster::start(BINARIES, 1, 1);
+    let stranger = Cluster::start(BINARIES, 1, 1);
+    let mut edge = Edge::start(&home, "shop");
+    edge.synced();
+    assert!(edge.process().stop());
+    let mut edge = Edge::start_through(&home, "shop", &stranger.url(0), &["--core", &home.url(0)]);
+    let said = until("the failed sync", || Some(edge.process().said()).filter(|said| said.contains("not connected")));
+    let names_stranger = |line: &str| line.contains("another cluster") && line.contains(&stranger.url(0));
+    assert!(said.lines().any(names_stranger), "{said}");
+}

@@ -320,6 +320,8 @@ impl Exchange {
                 Err(Error::Left { core, timeline })
             }
             Welcomed::OtherCluster { own, found } => {
+                // The released error has no field for the URL.
+                tracing::warn!(core = self.core.url(), "this node belongs to another cluster");
                 self.core.turn_away();
                 Err(Error::OtherCluster { own, found })
             }

@@ -105,7 +105,8 @@ impl SyncLoop {
                 pauses = self::pauses(&*self.random);
             }
             let link = LinkState::down(&error);
-            tracing::warn!(core = self.exchange.core.url(), error = link.error, "not connected to the core");
+            // After some errors, the client has already left the node that caused them.
+            tracing::warn!(next_core = self.exchange.core.url(), error = link.error, "not connected to the core");
             self.link.send_replace(link);
             if !matches!(error, Error::Offline) {
                 self.pause(pauses.next().unwrap_or(limits::RETRY_DELAY_MAX), renewed).await;

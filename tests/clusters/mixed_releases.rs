@@ -3,14 +3,14 @@
 use serde_json::json;
 use skerry_host::shard::format::Format;
 use skerry_tests::ASKING_RESOLVER;
-use skerry_tests::cities::Mesh;
+use skerry_tests::cities::{Mesh, city};
 use skerry_tests::processes::{Binaries, Cluster, Edge, http, metric, until};
 
 use super::divergence::check_writes_are_saved;
 use super::link_promises::{
     check_transfers_arrive_whole, link_munich_again, mesh_with, move_from_removed_munich, pay, stranded, until_stranded,
 };
-use super::links::{increment, put, until_collection, until_count, until_read};
+use super::links::{increment, link, put, until_collection, until_count, until_read};
 use super::requests::{BINARIES, Load, create, read, write};
 use super::resolvers;
 
@@ -195,4 +195,28 @@ fn an_older_edge_answers_no_question() {
     assert_eq!(write(&edge.url(), "PUT", "items", "rope", &left(5)), 200);
     until("the sale", || read(&url, "items", "rope").filter(|rope| *rope == left(5)));
     assert_eq!(resolvers::about(&url, "rope", "conflicts")["conflicts"][0]["question"], "Two tills have sold at once.");
+}
+
+/// Release 0.3.0 takes a retired cluster for a removed one, and would link it again.
+#[test]
+#[ignore = "needs release 0.3.0 as SKERRY_RELEASE_0_3"]
+fn no_older_cluster_is_linked_beside_a_retired_one() {
+    let older = Binaries::named_by("SKERRY_RELEASE_0_3");
+    let berlin = city(BINARIES, "berlin", 1, 1);
+    let munich = city(BINARIES, "munich", 1, 1);
+    let mut hamburg = city(older, "hamburg", 1, 1);
+    link(&munich, &berlin.url(0));
+    link(&hamburg, &berlin.url(0));
+    berlin.cli(&["replica", "remove", "munich"]).unwrap();
+    let retire = || berlin.cli(&["replica", "retire", "munich"]);
+    let refused = retire().unwrap_err();
+    assert!(refused.contains("cluster hamburg could link munich again"), "{refused}");
+    restart(&mut hamburg, 0, BINARIES);
+    until("the upgrade to be known", || retire().ok());
+
+    let bremen = city(older, "bremen", 1, 1);
+    for (asking, asked) in [(&berlin, &bremen), (&bremen, &berlin)] {
+        let refused = asking.cli(&["replica", "link", &asked.url(0)]).unwrap_err();
+        assert!(refused.contains("cluster bremen could link munich again"), "{refused}");
+    }
 }

@@ -16,9 +16,9 @@ use super::wire::{Connection, Target};
 use super::{LinkService, malformed};
 use crate::shard::catalog::deletions::DeletionReceipt;
 use crate::shard::catalog::links::{self, Error, LinkStep, OwnCluster, Route};
-use crate::shard::catalog::shared::{End, Introduction, Member, Members, Sharing};
+use crate::shard::catalog::shared::{Description, End, Introduction, Member, Members, Sharing};
 use crate::shard::catalog::{Catalog, CatalogStep};
-use crate::shard::format::Format;
+use crate::shard::format::{Format, Release};
 use crate::shard::limits::{AUTHORITY_BYTES_MAX, LINK_URL_BYTES_MAX, LINK_URLS_MAX};
 
 impl LinkService {
@@ -48,6 +48,10 @@ impl LinkService {
             [&linked(theirs.catalog.members[&theirs.cluster].clone(), None)]
                 .into_iter()
                 .chain(theirs.catalog.members.values()),
+        )?;
+        check_retirements_hold(
+            &catalog,
+            &self.joining(&catalog, theirs.cluster, theirs.catalog.members.clone(), again),
         )?;
         let mut members = own.catalog.members;
         members.retain(|_, member| member.is_linked());
@@ -147,6 +151,7 @@ impl LinkService {
             return Err(malformed("the cluster that wants to join has this cluster's id, or does not describe itself"));
         }
         catalog.check_rules_for(members.values())?;
+        check_retirements_hold(&catalog, &members)?;
         let step = LinkStep::Join { members, route: None };
         catalog.check_link_step(&step)?;
         self.begin().await?;
@@ -157,6 +162,7 @@ impl LinkService {
     /// Gives up the removed clusters with this name for good.
     #[doc(hidden)]
     pub async fn retire(&self, name: &Origin) -> Result<(), Problem> {
+        self.node.await_format(Format::SELECTORS, "retirements of clusters").await?;
         let catalog = self.node.newest_catalog().await?;
         let removed = catalog.links.members.iter().filter(|(_, it)| it.description.name == *name && !it.is_linked());
         let removed: Vec<_> = removed.filter(|(id, _)| **id != self.own_id()).collect();
@@ -165,6 +171,7 @@ impl LinkService {
                 format!("{name} is no removed cluster: only a cluster is retired, after `skerry replica remove`");
             return Err(Problem::new(ProblemKind::Refused, detail));
         }
+        catalog.links.others().try_for_each(|(_, other, _)| check_knows_retirement(other, name))?;
         for (cluster, member) in removed {
             self.step(LinkStep::Member(*cluster, Box::new(member.retired()))).await?;
         }
@@ -249,6 +256,24 @@ fn check_not_retired(member: Option<&Member>) -> Result<(), Problem> {
     let Some(retired) = member.filter(|member| member.is_retired()) else { return Ok(()) };
     let name = &retired.description.name;
     let detail = format!("{name} was retired, and others may have used its rights since: export its documents instead");
+    Err(Problem::new(ProblemKind::Refused, detail))
+}
+
+/// Checks that no `joining` cluster would undo a retirement.
+fn check_retirements_hold(catalog: &Catalog, joining: &Members) -> Result<(), Problem> {
+    let Some(retired) = catalog.links.members.values().find(|member| member.is_retired()) else { return Ok(()) };
+    joining.values().try_for_each(|member| check_knows_retirement(&member.description, &retired.description.name))
+}
+
+/// Before format 16, a cluster takes a retired cluster for a removed one, and `link --again` brings it back.
+fn check_knows_retirement(cluster: &Description, retired: &Origin) -> Result<(), Problem> {
+    if Release::read_announced(&cluster.release).reads >= Format::SELECTORS {
+        return Ok(());
+    }
+    let name = &cluster.name;
+    let detail = format!(
+        "cluster {name} could link {retired} again, because its release knows no retired clusters: upgrade it first"
+    );
     Err(Problem::new(ProblemKind::Refused, detail))
 }
 

@@ -157,12 +157,13 @@ for (const [name, command] of [
 for (const [name, command, signal] of [
   ["the launcher", [LAUNCHER], "SIGKILL"],
   ["npx", ["npx", "skerry"], "SIGTERM"],
+  ["npx", ["npx", "skerry"], "SIGKILL"],
   ["npm run", ["npm", "run", "--silent", "db", "--"], "SIGTERM"],
 ]) {
   test(`${signal} for ${name} leaves no orphan`, PATIENCE, async (t) => {
     const dev = await startDev(t, ...command);
     // The program can be ready before the launcher has returned from starting it. A forwarded signal shows that it has.
-    const greeting = signal === "SIGKILL" ? "reloaded\n" : "";
+    const greeting = command[0] === LAUNCHER ? "reloaded\n" : "";
     if (greeting) dev.child.kill("SIGHUP");
     await dev.printed(greeting);
     dev.child.kill(signal);

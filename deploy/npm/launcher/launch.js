@@ -80,6 +80,7 @@ function startGuard() {
 
 /**
  * npx and `npm run` start this process through a shell, and forward SIGTERM only to that shell. Debian's shell then ends alone.
+ * If npm is killed, that shell stays, and gets another parent.
  * @type {(program: string, stop: () => void) => void}
  */
 function whenNpmEnds(program, stop) {
@@ -87,11 +88,26 @@ function whenNpmEnds(program, stop) {
   const script = process.env.npm_lifecycle_script?.replace(/["']/g, "") ?? "";
   if (script.split(" ")[0] !== program || /[&;\n]/.test(script)) return;
   const parent = process.ppid;
+  const npm = parentOfShell(parent);
   const timer = setInterval(() => {
-    if (process.ppid === parent) return;
+    const hasLostNpm = npm !== undefined && (parentOfShell(parent) ?? npm) !== npm;
+    if (process.ppid === parent && !hasLostNpm) return;
     clearInterval(timer);
     stop();
   }, PARENT_POLL_MS).unref();
+}
+
+/**
+ * The parent of a process that runs `sh -c`. Gives `undefined` for npm itself, whose parent may end while it runs, and without /proc.
+ * @type {(id: number) => string | undefined}
+ */
+function parentOfShell(id) {
+  try {
+    const isShell = readFileSync(`/proc/${id}/cmdline`, "utf8").split("\0")[1] === "-c";
+    return isShell ? /^PPid:\s*(\d+)/m.exec(readFileSync(`/proc/${id}/status`, "utf8"))?.[1] : undefined;
+  } catch {
+    return undefined;
+  }
 }
 
 /** @type {(signal: NodeJS.Signals) => void} */

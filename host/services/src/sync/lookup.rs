@@ -37,11 +37,10 @@ impl SyncService {
             shard.await_all_writers().await?;
         }
         let (mut contained, ended) = (vec![false; changes.len()], BTreeMap::from_iter(ended));
-        // Whatever the documents contain by now, because a false "no" would repeat a change.
-        let may = |right: Right| rights.include(&right) || rights.may_select(&right);
         let mut by_document: BTreeMap<Address, (Vec<usize>, Vec<Version>)> = BTreeMap::new();
         for (position, (at, version)) in changes.into_iter().enumerate() {
-            if !may(Right::to_read(at.collection.clone(), &at.key)) {
+            // The present content of the document does not count, because a false "no" would repeat a change.
+            if !rights.may_include(&Right::to_read(at.collection.clone(), &at.key)) {
                 continue;
             }
             if let Some(epoch) = ended.get(&position)

@@ -354,7 +354,7 @@ fn refuse_beyond(changes: &mut [Result<Change, Refusal>], catalog: &Catalog, rig
         let Ok(change) = checked else { continue };
         let Some((name, _)) = catalog.collection_by_id(change.collection) else { continue };
         let needed = Right::to_write(name.clone(), &change.key);
-        if !rights.include(&needed) && !rights.may_select(&needed) {
+        if !rights.may_include(&needed) {
             let detail = format!("this edge lacks the right {needed}");
             *checked = Err(Refusal { kind: ProblemKind::NotAllowed.name().to_owned(), detail });
         }

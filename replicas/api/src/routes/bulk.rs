@@ -94,11 +94,7 @@ fn parse_write(write: WriteBody) -> CheckedWrite {
 fn authorize(sender: &Principal, collection: &CollectionName, write: CheckedWrite) -> CheckedWrite {
     let (key, request) = write?;
     let right = Right::to_write(collection.clone(), &key);
-    if sender.rights.include(&right) || sender.rights.may_select(&right) {
-        Ok((key, request))
-    } else {
-        Err(sender.lacks(&right))
-    }
+    if sender.rights.may_include(&right) { Ok((key, request)) } else { Err(sender.lacks(&right)) }
 }
 
 /// Counts the request once among the refused ones, if a write lacks its right.

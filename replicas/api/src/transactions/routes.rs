@@ -106,7 +106,7 @@ fn check_rights(sender: &Principal, transaction: &Transaction, is_core: bool) ->
         Action::Read | Action::Check(_) => Right::to_read(at.collection.clone(), &at.key),
         Action::Write(_) => Right::to_write(at.collection.clone(), &at.key),
     });
-    let passes = |right: &Right| sender.rights.include(right) || (is_core && sender.rights.may_select(right));
+    let passes = |right: &Right| if is_core { sender.rights.may_include(right) } else { sender.rights.include(right) };
     needed.find(|right| !passes(right)).map_or(Ok(()), |right| Err(sender.lacks(&right)))
 }
 

@@ -38,6 +38,12 @@ impl Rights {
         self.scopes(verbs).any(|scope| overlaps(&scope.entry))
     }
 
+    /// Whether the keys allow a request: a right includes `needed`, or a selector may. The caller must then check each document.
+    #[must_use]
+    pub fn may_include(&self, needed: &Right) -> bool {
+        self.include(needed) || self.may_select(needed)
+    }
+
     /// All documents that can be read.
     #[must_use]
     pub fn selection(&self) -> Selection {

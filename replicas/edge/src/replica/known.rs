@@ -121,7 +121,7 @@ impl ClusterView {
     /// Checks that the core would take a change to this document from this edge.
     pub(crate) fn check_right_to_write(&self, at: &Address) -> Result<(), Problem> {
         let needed = Right::to_write(at.collection.clone(), &at.key);
-        let Some(may) = self.may.as_ref().filter(|may| !may.include(&needed) && !may.may_select(&needed)) else {
+        let Some(may) = self.may.as_ref().filter(|may| !may.may_include(&needed)) else {
             return Ok(());
         };
         let detail = format!("this needs the right {needed}, but the core lets this edge only: {may}");

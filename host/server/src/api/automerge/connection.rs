@@ -209,8 +209,7 @@ impl Connection {
         let Some(peer) = open.peer.take() else { return Ok(()) };
         let shared = open.shared.clone();
         let needed = Right::to_write(shared.at.collection.clone(), &shared.at.key);
-        let rights = &self.sender.rights;
-        let may_write = match rights.include(&needed) || rights.may_select(&needed) {
+        let may_write = match self.sender.rights.may_include(&needed) {
             true => Ok(self.sender.authority()),
             false => Err(self.sender.lacks(&needed)),
         };

@@ -362,6 +362,19 @@ pub enum EngineKind {
     State,
 }
 
+impl EngineKind {
+    /// Whether selectors match documents of this engine. A writer of the state engine must keep its state, so it must never lose a
+    /// document because of the content.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn takes_selectors(self) -> bool {
+        match self {
+            Self::Strict | Self::Json => true,
+            Self::State => false,
+        }
+    }
+}
+
 /// The kind of a plugin: which world of the plugin contract (WIT) it exports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]

@@ -422,9 +422,14 @@ impl Feed<'_> {
         let name = self.catalog.collection_by_id(collection).map(|(name, _)| name);
         let Some(name) = name.filter(|name| subscription.covers(name, key)) else { return Coverage::Outside };
         match self.selection.map_or(Coverage::Inside, |selection| selection.coverage(name, key)) {
-            Coverage::ByContent if self.delta_is_everything(collection) => Coverage::Outside,
+            Coverage::ByContent if !self.takes_selectors(collection) => Coverage::Outside,
             coverage => coverage,
         }
+    }
+
+    pub(super) fn takes_selectors(&self, collection: CollectionId) -> bool {
+        let collection = self.catalog.collection_by_id(collection);
+        collection.is_none_or(|(_, collection)| self.catalog.engine(&collection.policy).takes_selectors())
     }
 
     /// Whether each delta of the collection's engine contains the whole state of its document.

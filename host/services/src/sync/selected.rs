@@ -147,7 +147,7 @@ impl Feed<'_> {
         let mut selectors = BTreeMap::<_, Vec<_>>::new();
         for scope in self.selection.and_then(Selection::scopes).unwrap_or_default() {
             let collection = self.catalog.collection(&scope.entry.collection).filter(|_| !scope.selector.is_empty());
-            if let Some(collection) = collection.filter(|it| !self.delta_is_everything(it.id)) {
+            if let Some(collection) = collection.filter(|it| self.takes_selectors(it.id)) {
                 let parts = selectors.entry((collection.id, &scope.entry.collection)).or_default();
                 parts.push((&*scope.entry.prefix, &scope.selector));
             }

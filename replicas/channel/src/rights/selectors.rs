@@ -68,7 +68,7 @@ impl Rights {
         let readable = self.selection();
         let Some(scopes) = readable.scopes() else { return query.clone() };
         let applies = |scope: &&Scope| {
-            scope.entry.collection == *query.collection() && (engine != EngineKind::State || scope.selector.is_empty())
+            scope.entry.collection == *query.collection() && (engine.takes_selectors() || scope.selector.is_empty())
         };
         query
             .within(&Vec::from_iter(scopes.iter().filter(applies).map(|scope| (&*scope.entry.prefix, &scope.selector))))
@@ -142,7 +142,7 @@ impl DocumentRights<'_> {
             scope.covers_key(self.collection, self.key)
                 && view.is_none_or(|view| scope.selector.matches(self.key, view))
         };
-        self.engine != EngineKind::State && self.rights.scopes(verbs).any(covers)
+        self.engine.takes_selectors() && self.rights.scopes(verbs).any(covers)
     }
 }
 

@@ -11,7 +11,7 @@ use skerry_channel::rights::{Right, Rights};
 use skerry_channel::selection::{Coverage, Selection};
 use skerry_channel::subscription::{Entry, Subscription};
 use skerry_model::document::View;
-use skerry_model::policy::{EngineKind, Policy};
+use skerry_model::policy::Policy;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::Address;
 use skerry_model::{CatalogVersion, CollectionId, CollectionName, DocumentKey, Origin, PluginDigest, PluginName};
@@ -149,8 +149,8 @@ impl ClusterView {
             (None, _) => false,
             (Some(_), Some(scopes)) => {
                 let collection = self.by_name.get(query.collection());
-                let is_state = collection.is_some_and(|it| it.policy.engine(it.world) == EngineKind::State);
-                let mut scopes = scopes.iter().filter(|scope| !is_state || scope.selector.is_empty());
+                let takes_selectors = collection.is_none_or(|it| it.policy.engine(it.world).takes_selectors());
+                let mut scopes = scopes.iter().filter(|scope| takes_selectors || scope.selector.is_empty());
                 scopes.any(|scope| has_keys(&scope.entry) && query.is_within(&scope.selector))
             }
             (Some(Subscription::All), None) => true,

@@ -338,10 +338,12 @@ impl PeerServer {
             | Request::Catalog(_)
             | Request::CatalogIf(..) => unreachable!("the codec decodes these requests into calls of their own"),
             Request::Push(push, rights) => {
-                answer(sync.push_here(shard, &push, &rights, None).await, |done| Response::Pushed(Box::new(done)))
+                answer(sync.push_here_within(shard, &push, &Arc::new(rights), None).await, |done| {
+                    Response::Pushed(Box::new(done))
+                })
             }
             Request::PushAs(user, push, rights) => {
-                answer(sync.push_here(shard, &push, &rights, Some(&user)).await, |done| {
+                answer(sync.push_here_within(shard, &push, &Arc::new(rights), Some(&user)).await, |done| {
                     Response::Pushed(Box::new(done))
                 })
             }

@@ -37,11 +37,11 @@ impl SelectedDocuments for QueryService {
 
     async fn conflicts(
         &self,
-        rights: &Rights,
+        rights: &Arc<Rights>,
         at: Address,
         consistency: Consistency,
     ) -> Result<ConflictReport, Problem> {
-        self.documents.conflicts_within(&Scope::ByContent(Arc::new(rights.clone())), at, consistency).await
+        self.documents.conflicts_within(&Scope::ByContent(Arc::clone(rights)), at, consistency).await
     }
 
     async fn scan(&self, rights: &Rights, collection: CollectionName, scan: Scan) -> Result<Page, Problem> {

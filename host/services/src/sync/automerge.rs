@@ -112,7 +112,7 @@ impl SyncService {
     /// # Errors
     /// A problem if rows cannot be read.
     #[doc(hidden)]
-    pub fn may_open(&self, shared: &AutomergeDocument, rights: &Rights) -> Result<bool, Problem> {
+    pub fn may_open(&self, shared: &AutomergeDocument, rights: &Arc<Rights>) -> Result<bool, Problem> {
         let AutomergeDocument { at: Address { collection: name, key }, collection, .. } = shared;
         if rights.include(&Right::to_read(name.clone(), key)) {
             return Ok(true);
@@ -121,13 +121,8 @@ impl SyncService {
             return Ok(rights.may_select(&Right::to_write(name.clone(), key)));
         }
         let state = &self.node.shard_of(name, key).state;
-        may_read_newest(
-            &Scope::ByContent(Arc::new(rights.clone())),
-            &state.catalog(),
-            (*collection, key),
-            &state.store(),
-        )
-        .map_err(|error| storage_problem(&error))
+        may_read_newest(&Scope::ByContent(Arc::clone(rights)), &state.catalog(), (*collection, key), &state.store())
+            .map_err(|error| storage_problem(&error))
     }
 
     /// The newest version of a document that this node has applied.

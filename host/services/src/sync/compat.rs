@@ -1,6 +1,9 @@
 //! Released encodings and methods of the sync service. This code converts, and the product does not call the methods.
 
+use std::sync::Arc;
+
 use skerry_channel::authority::{Authority, Scope, Signature};
+use skerry_channel::message::{Push, Pushed};
 use skerry_channel::rights::Rights;
 use skerry_channel::user::User;
 use skerry_model::engine::Delta;
@@ -9,6 +12,8 @@ use skerry_model::problem::Problem;
 use super::SyncService;
 use super::automerge::AutomergeDocument;
 use crate::messages::sync::Contact;
+use crate::node::Shard;
+use crate::node::refused::Refused;
 
 /// A [`Contact`] cannot get a further field, so the application follows the edge's version in the same text.
 const BEFORE_APP: char = '\u{1f}';
@@ -27,6 +32,18 @@ impl SyncService {
         let app = app.to_owned();
         report.version.truncate(version.len());
         Some(app)
+    }
+
+    /// Evaluates an edge's push on the leader and proposes the result. If the result is too large for one record, or if
+    /// a change belongs to an ended epoch, only the changes before are taken, and the edge sends the others again.
+    pub async fn push_here(
+        &self,
+        shard: &Arc<Shard>,
+        push: &Push,
+        rights: &Rights,
+        user: Option<&User>,
+    ) -> Result<Pushed, Refused> {
+        self.push_here_within(shard, push, &Arc::new(rights.clone()), user).await
     }
 
     /// Merges the changes of an Automerge client into a document, for a user without roles or for the operator. The caller has

@@ -51,11 +51,12 @@ use crate::sync::limits::{PUSH_LATCH_WAIT_MAX, PUSH_OPERATIONS_MAX, PUSH_PART_DO
 impl SyncService {
     /// Evaluates an edge's push on the leader and proposes the result. If the result is too large for one record, or if
     /// a change belongs to an ended epoch, only the changes before are taken, and the edge sends the others again.
-    pub async fn push_here(
+    #[doc(hidden)]
+    pub async fn push_here_within(
         &self,
         shard: &Arc<Shard>,
         push: &Push,
-        rights: &Rights,
+        rights: &Arc<Rights>,
         user: Option<&User>,
     ) -> Result<Pushed, Refused> {
         if push.timeline != self.node.timeline() {
@@ -118,15 +119,18 @@ impl SyncService {
         &self,
         shard: &Arc<Shard>,
         push: &Arc<Push>,
-        rights: &Rights,
+        rights: &Arc<Rights>,
         user: Option<&User>,
         batch: &PipelinedBatch<'_>,
     ) -> Result<PushStep, Refused> {
         let context = self.documents.context(shard);
         let decode = {
-            let (service, context, push, rights) = (self.clone(), context.clone(), Arc::clone(push), rights.clone());
+            let service = self.clone();
+            let context = context.clone();
+            let push = Arc::clone(push);
+            let rights = Arc::clone(rights);
             let writer = user.cloned();
-            move || service.decode_changes(&context, &push, (&rights, writer.as_ref()))
+            move || service.decode_changes(&context, &push, &rights, writer.as_ref())
         };
         let decoded = compute(self.node.readers(), decode).await.ok_or_else(failed)??;
         let footprints = decoded.footprints();
@@ -229,7 +233,8 @@ impl SyncService {
         &self,
         context: &Context,
         push: &Push,
-        (rights, writer): (&Rights, Option<&User>),
+        rights: &Arc<Rights>,
+        writer: Option<&User>,
     ) -> Result<DecodedBatch, Problem> {
         let mut checked = check_changes(context, push)?;
         refuse_beyond(&mut checked, &context.catalog, rights);
@@ -242,9 +247,7 @@ impl SyncService {
         let (mut changes, mut refused) = by_document(checked);
         let rows = self.node.shard(push.shard).expect("the push was checked").state.store();
         refuse_retries((context, &rows), push, &mut changes, &mut refused).map_err(|error| storage_problem(&error))?;
-        let scope =
-            if rights.have_selectors() { Scope::ByContent(Arc::new(rights.clone())) } else { Scope::KeyChecked };
-        let authority = Authority::decode(writer.cloned(), scope);
+        let authority = Authority::decode(writer.cloned(), Scope::of(rights));
         Ok(DecodedBatch { groups: by_plugin(&context.catalog, changes), refused, operations, authority })
     }
 

@@ -281,7 +281,7 @@ impl SyncService {
         let rights = &*sender.rights;
         let authority = self.documents.forwarded(sender.authority());
         let writer = authority.encoded_writer();
-        let here = || self.push_here(shard, &push, rights, writer);
+        let here = || self.push_here_within(shard, &push, &sender.rights, writer);
         let asked = || match writer {
             Some(user) => Request::PushAs(user.clone(), push.clone(), rights.clone()),
             None => Request::Push(push.clone(), rights.clone()),

@@ -25,7 +25,7 @@ pub trait SelectedDocuments: Send + Sync + 'static {
     /// See [`Documents::conflict_report`].
     async fn conflicts(
         &self,
-        rights: &Rights,
+        rights: &Arc<Rights>,
         at: Address,
         consistency: Consistency,
     ) -> Result<ConflictReport, Problem>;

@@ -93,8 +93,11 @@ impl SyncService {
 
     fn decode_part(&self, context: &Context, part: &JointPart) -> Result<DecodedBatch, Problem> {
         let JointPart { push, rights, refusals, user } = part;
+        // The released message owns its rights, so they cannot be shared.
+        let rights = Arc::new(rights.clone());
         let Some(refusals) = refusals else {
-            let (decoded, catalog) = (self.decode_changes(context, push, (rights, user.as_ref()))?, &context.catalog);
+            let decoded = self.decode_changes(context, push, &rights, user.as_ref())?;
+            let catalog = &context.catalog;
             let documents = decoded.groups.iter().flat_map(ByDocument::keys);
             let admitted = catalog.restores.admit(documents.filter_map(|id| Some(catalog.collection_by_id(id.0)?.0)));
             return admitted
@@ -104,7 +107,7 @@ impl SyncService {
         let mut changes: Vec<_> = push.changes.iter().filter_map(|frame| Change::decode(frame).ok().map(Ok)).collect();
         self.drop_claims(&mut changes, push.secret.as_ref())?;
         let refused = Judged::refusing(changes, refusals);
-        let authority = Authority::decode(user.clone(), Scope::of(&Arc::new(rights.clone())));
+        let authority = Authority::decode(user.clone(), Scope::of(&rights));
         Ok(DecodedBatch { groups: vec![ByDocument::new()], refused, operations: Vec::new(), authority })
     }
 

@@ -88,8 +88,7 @@ impl Documents for DocumentService {
         at: Address,
         request: WriteRequest,
     ) -> impl Future<Output = Result<Written, Problem>> + Send {
-        let signature = user.map_or_else(Signature::operator, |user| Signature::new(user.as_str(), &Rights::none()));
-        self.write_within(Authority::Client { signature, scope: Scope::KeyChecked }, at, request)
+        self.write_within(authority_without_roles(user), at, request)
     }
 
     async fn scan(&self, collection: CollectionName, scan: Scan) -> Result<Page, Problem> {
@@ -103,6 +102,12 @@ impl Documents for DocumentService {
     async fn conflict_report(&self, at: Address, consistency: Consistency) -> Result<ConflictReport, Problem> {
         self.conflicts_within(&Scope::KeyChecked, at, consistency).await
     }
+}
+
+/// The authority of a user whose rights the caller has checked by the key. Without a user, the operator writes.
+pub(crate) fn authority_without_roles(user: Option<User>) -> Authority {
+    let signature = user.map_or_else(Signature::operator, |user| Signature::new(user.as_str(), &Rights::none()));
+    Authority::Client { signature, scope: Scope::KeyChecked }
 }
 
 /// The moment of a read that shows everything written before it. All pages of a list then show this moment.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use skerry_channel::authority::{Authority, Scope, Signature};
 use skerry_channel::message::{Push, Pushed};
 use skerry_channel::rights::Rights;
 use skerry_channel::user::User;
@@ -11,6 +10,7 @@ use skerry_model::problem::Problem;
 
 use super::SyncService;
 use super::automerge::AutomergeDocument;
+use crate::documents::requests::authority_without_roles;
 use crate::messages::sync::Contact;
 use crate::node::Shard;
 use crate::node::refused::Refused;
@@ -57,7 +57,6 @@ impl SyncService {
         changes: Vec<Delta>,
         user: Option<User>,
     ) -> Result<(), Problem> {
-        let signature = user.map_or_else(Signature::operator, |user| Signature::new(user.as_str(), &Rights::none()));
-        self.merge_shared_within(shared, changes, &Authority::Client { signature, scope: Scope::KeyChecked }).await
+        self.merge_shared_within(shared, changes, &authority_without_roles(user)).await
     }
 }

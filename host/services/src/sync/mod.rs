@@ -61,10 +61,12 @@ use fan_out::SharedReads;
 #[doc(hidden)]
 pub use fan_out::{EncodedAnswer, Reply};
 use pipeline::Pipelines;
+use push::ChainId;
 use users::DemotedUsers;
 use watchers::Watchers;
 
 use crate::documents::DocumentService;
+use crate::env::slots::Slots;
 use crate::node::Node;
 
 /// A log index, and where the feed ended then. The first pull reads that for all.
@@ -82,6 +84,8 @@ pub struct SyncService {
     contacts: Arc<Contacts>,
     demoted: Arc<DemotedUsers>,
     pipelines: Arc<Pipelines>,
+    /// Only the holder of a latch compares a batch with the watermark of that chain, or proposes a new watermark.
+    chain_latches: Slots<ChainId>,
     watchers: Arc<Watchers>,
     admission: Arc<AdmissionControl>,
     shared: Arc<SharedReads>,
@@ -110,6 +114,7 @@ impl SyncService {
             contacts: Arc::default(),
             demoted: Arc::default(),
             pipelines: Arc::default(),
+            chain_latches: Slots::new(1),
             watchers: Arc::default(),
             admission: Arc::default(),
             shared: Arc::default(),

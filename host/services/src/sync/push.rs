@@ -21,7 +21,7 @@ use skerry_channel::user::User;
 use skerry_model::engine::json::operations;
 use skerry_model::limits::RULE_INPUT_BYTES_MAX;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
-use skerry_model::{Origin, Secret};
+use skerry_model::{Origin, Secret, ShardId};
 use tokio::time::timeout;
 
 use super::SyncService;
@@ -32,6 +32,7 @@ use super::users::check_owner;
 use crate::documents::latches::{Latching, plugin_order};
 use crate::documents::write_path::{Footprint, LatchedWrite, Loader, WriteAttempt};
 use crate::env::executor::compute;
+use crate::env::slots::HeldSlot;
 use crate::evaluate::refused::refuse_retries;
 use crate::evaluate::{
     ByDocument, Context, Judged, PushEvaluation, WorkingDocument, by_document, check_changes, evaluate_push,
@@ -42,11 +43,17 @@ use crate::node::Shard;
 use crate::node::limits::EVALUATIONS_MAX;
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
-use crate::shard::DocumentId;
 use crate::shard::catalog::Catalog;
 use crate::shard::format::Format;
 use crate::shard::read;
 use crate::sync::limits::{PUSH_LATCH_WAIT_MAX, PUSH_OPERATIONS_MAX, PUSH_PART_DOCUMENTS_MIN};
+
+/// Names the pushes of one edge to one shard.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ChainId {
+    shard: ShardId,
+    edge: Origin,
+}
 
 impl SyncService {
     /// Evaluates an edge's push on the leader and proposes the result. If the result is too large for one record, or if
@@ -70,7 +77,7 @@ impl SyncService {
         while attempts < EVALUATIONS_MAX {
             // A repeated batch waits here for the first one, and is then recognised by the new watermark.
             if attempts > 0 || !batch.is_next() {
-                let _latch = self.documents.hold(push_place(&push)).await;
+                let _latch = self.latch_chain(&push).await;
                 if let Admission::Answer(answer) = self.admit_batch(shard, &push).await? {
                     return Ok(answer);
                 }
@@ -87,6 +94,10 @@ impl SyncService {
             }
         }
         Err(Problem::unavailable(Outcome::NotProposed, "the documents change too fast: try again").into())
+    }
+
+    pub(super) async fn latch_chain(&self, push: &Push) -> HeldSlot<ChainId> {
+        self.chain_latches.hold(ChainId { shard: push.shard, edge: push.replica.clone() }).await
     }
 
     /// Compares a batch with the watermark. The caller holds the latch of the chain.
@@ -139,7 +150,7 @@ impl SyncService {
             Continue(judged) => judged,
             Break(step) => return Ok(step),
         };
-        let _latch = self.documents.hold(push_place(push)).await;
+        let _latch = self.latch_chain(push).await;
         let evaluation = match self.conclude(shard, &context, push, user, judged).await? {
             Continue(evaluation) => evaluation,
             Break(step) => return Ok(step),
@@ -423,10 +434,4 @@ fn parts(documents: ByDocument) -> Vec<ByDocument> {
         parts.last_mut().expect("the first document begins a part").insert(document.0, document.1);
     }
     parts
-}
-
-/// The latch for an edge's pushes to one shard. It cannot be the latch of a document, since no collection has the id 0.
-pub(super) fn push_place(push: &Push) -> DocumentId {
-    let key = format!("{}/{}", push.shard, push.replica);
-    (skerry_model::CollectionId::new(0), key.parse().expect("a replica id and a number are a valid key"))
 }

@@ -23,7 +23,7 @@ use crate::shard::catalog::Catalog;
 use crate::shard::read;
 use crate::sync::SyncService;
 use crate::sync::frames::failed;
-use crate::sync::push::{Admission, DecodedBatch, PushStep, for_edges, push_place};
+use crate::sync::push::{Admission, DecodedBatch, PushStep, for_edges};
 use crate::transactions::attempts::{Logged, PartLog, has_intents, is_late, latching};
 
 impl SyncService {
@@ -35,7 +35,7 @@ impl SyncService {
         step: &'a PartStep,
     ) -> BoxFuture<'a, Result<PartReply, Refused>> {
         Box::pin(async move {
-            let latch = self.documents.hold(push_place(&part.push)).await;
+            let latch = self.latch_chain(&part.push).await;
             if let Admission::Answer(answer) = self.admit_batch(shard, &part.push).await? {
                 return Ok(PartReply::Answered(answer));
             }
@@ -70,7 +70,7 @@ impl SyncService {
         let (footprints, previous) = (decoded.footprints(), previous_changes(push, &decoded.groups));
         let judging = self.judge_groups((shard, &context), push, decoded, (&footprints, latching(role(step))));
         let Continue((writes, judged)) = judging.await? else { return Ok(PartReply::Busy) };
-        let _latch = self.documents.hold(push_place(push)).await;
+        let _latch = self.latch_chain(push).await;
         let evaluation = match self.conclude(shard, &context, push, part.user.as_ref(), judged).await? {
             Continue(evaluation) => evaluation,
             Break(PushStep::Answered(answer)) => return Ok(PartReply::Answered(answer)),

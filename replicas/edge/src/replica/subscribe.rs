@@ -14,7 +14,7 @@ use skerry_channel::pull::{Cursor, Position};
 use skerry_channel::rights::Rights;
 use skerry_channel::selection::Selection;
 use skerry_channel::subscription::Subscription;
-use skerry_model::{CollectionId, DocumentKey, VersionId};
+use skerry_model::VersionId;
 use skerry_store::{Direction, Limit};
 
 use super::{Error, PendingPhase, Replica, Shard};
@@ -177,7 +177,7 @@ impl Replica {
                     // The joining feed will continue from the main feed's present position. So its copy also has to
                     // bring what was deleted since.
                     let position = match &standing_place {
-                        Position::Feed { after } => Position::Copy { feed_after: *after, after: before_all() },
+                        Position::Feed { after } => Position::start_of_copy(*after),
                         Position::Start | Position::Copy { .. } => Position::Start,
                     };
                     let cursor = Cursor { subscription, position, ..begins };
@@ -294,9 +294,4 @@ impl Replica {
         let collection = self.known.by_id(place.collection);
         collection.is_some_and(|collection| !self.subscribed.wanted.covers(&collection.name, &place.key))
     }
-}
-
-/// A place before every document: no collection has the id 0.
-fn before_all() -> (CollectionId, DocumentKey) {
-    (CollectionId::new(0), DocumentKey::new("0").expect("it is a valid key"))
 }

@@ -547,8 +547,8 @@ impl Replica {
         let subscribed = stored_value(&table, &keys::subscription::ROWS, ())?;
         let first = || Subscribed::to(subscription.clone().unwrap_or(Subscription::All));
         let subscribed = subscribed.unwrap_or_else(first);
-        let known = ClusterView::new(identity.replica.clone(), core, subscribed.wanted.clone(), identity.home);
-        let mut known = known.with_catalog(&catalog).with_rights(identity.may.clone()).with_subscription(&subscribed);
+        let known = ClusterView::new(identity.replica.clone(), core, &subscribed, identity.home);
+        let mut known = known.with_catalog(&catalog).with_rights(identity.may.clone());
         known.rules = stored_value(&table, &keys::catalog::RULES, ())?.map(Arc::new);
         let time = stored_value(&table, &keys::time::ROWS, ())?;
         let latest = LatestTime::stored(time.unwrap_or_default(), clock.counted_ms());

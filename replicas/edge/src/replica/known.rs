@@ -44,13 +44,13 @@ pub(crate) struct ClusterView {
 pub(crate) type SharedClusterView = Arc<RwLock<Arc<ClusterView>>>;
 
 impl ClusterView {
-    pub(crate) fn new(replica: Origin, core: String, subscription: Subscription, home: Option<KnownCluster>) -> Self {
+    pub(crate) fn new(replica: Origin, core: String, subscribed: &Subscribed, home: Option<KnownCluster>) -> Self {
         let (by_name, by_id) = (BTreeMap::new(), BTreeMap::new());
         Self {
             replica,
             core,
-            subscription,
-            selected: None,
+            subscription: subscribed.wanted.clone(),
+            selected: subscribed.selected.clone(),
             complete: None,
             has_first_copy: false,
             home,
@@ -128,7 +128,7 @@ impl ClusterView {
         Err(Problem::new(ProblemKind::NotAllowed, detail))
     }
 
-    /// Checks the same by the document before and after the change, for rights with selectors.
+    /// Checks that rights with selectors cover the document before and after a change.
     pub(super) fn check_selectors(
         &self,
         collection: &Collection,

@@ -126,9 +126,9 @@ impl PresentVersion<'_> {
         let mut losers = std::mem::take(&mut outcome.losers);
         let basis = basis.after(&outcome);
         rebase::add_hidden_candidates(&mut losers, document, self.decider.chooser(self.key))?;
-        let typed = as_splices(&operation, self.view.as_ref(), entry.spliced.then_some(self.text));
+        let spliced = entry.spliced.then_some(self.text);
         let delta = match (
-            apply_operation(document, typed.as_ref().unwrap_or(&operation), self.view.as_ref(), context, basis)?,
+            apply_operation(document, &operation, spliced, self.view.as_ref(), context, basis)?,
             document.as_json(),
         ) {
             (Some(delta), Some(json)) => {
@@ -214,15 +214,18 @@ impl PresentVersion<'_> {
     }
 }
 
-/// Applies an operation to the version `context.base`, which readers see as `shown`.
+/// Applies an operation to the version `context.base`, which readers see as `shown`. `spliced` has the text fields of the
+/// collection if the writer made the operation by splices.
 pub(super) fn apply_operation(
     document: &mut dyn MergeDocument,
     operation: &Operation,
+    spliced: Option<&[String]>,
     shown: Option<&View>,
     context: &WriteContext<'_>,
     basis: Basis<'_>,
 ) -> Answer<Option<Delta>> {
-    let (write, seen) = match operation {
+    let splices = as_splices(operation, shown, spliced);
+    let (write, seen) = match splices.as_ref().unwrap_or(operation) {
         // A writer that saw no document does not remove fields that others have written since.
         Operation::Put { document, seen: None } if shown.is_some() && basis.may_merge_documents() => {
             let fields = object(shown)?.into_iter().flatten().chain(document.object()?);
@@ -261,7 +264,7 @@ pub(super) fn apply_operation(
 
 /// The splices of the `text` fields that a PUT stands for, if it changes nothing else in `shown`. As a PUT, it would conflict with
 /// concurrent edits of the same words.
-pub(super) fn as_splices(operation: &Operation, shown: Option<&View>, text: Option<&[String]>) -> Option<Operation> {
+fn as_splices(operation: &Operation, shown: Option<&View>, text: Option<&[String]>) -> Option<Operation> {
     let (Operation::Put { document, seen }, Some(text)) = (operation, text) else { return None };
     let (seen, wanted) = (seen.as_ref().filter(|seen| shown == Some(seen))?.object().ok()?, document.object().ok()?);
     let splices = splices_between(&seen, &wanted, text)?;

@@ -12,7 +12,7 @@ use skerry_model::engine::{Delta, MergeDocument, Repeated, Version, WriteContext
 use skerry_model::problem::{Problem, ProblemKind};
 
 use super::classify::LocalChange;
-use super::restate::{Overlap, Restated, apply_operation, as_splices, may_have_seen};
+use super::restate::{Overlap, Restated, apply_operation, may_have_seen};
 use crate::keys::DocumentId;
 use crate::keys::outbox::{Operation, OutboxEntry};
 use crate::replica::document::EvaluatedView;
@@ -178,15 +178,9 @@ impl Replica {
                 let basis = decider.basis(&change.key, seen.is_decided());
                 let (view, basis) =
                     (seen.viewed.view.as_ref(), basis.with_legacy_core(self.identity.has_legacy_core()));
-                let typed = as_splices(&entry.operation, view, entry.spliced.then_some(&target.collection.text));
+                let spliced = entry.spliced.then_some(&target.collection.text[..]);
                 // This fails if the document has too many branches. A write to the present version joins them.
-                let made = apply_operation(
-                    target.document.as_mut(),
-                    typed.as_ref().unwrap_or(&entry.operation),
-                    view,
-                    &context,
-                    basis,
-                );
+                let made = apply_operation(target.document.as_mut(), &entry.operation, spliced, view, &context, basis);
                 Ok(made.map_or(Repeated::Impossible, |made| made.map_or(Repeated::Moot, Repeated::Made)))
             }
             Strategy::Renumber => Ok(target.document.repeat(&change.delta, context, &mut earlier.numbers)?),

@@ -197,6 +197,13 @@ impl Query {
         self.aggregates() && !self.0.counts
     }
 
+    /// Whether the answer is an explanation of the plan.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn explains(&self) -> bool {
+        self.0.explains
+    }
+
     /// Whether it counts or groups, and so reads all matching documents.
     #[doc(hidden)]
     #[must_use]

@@ -168,11 +168,11 @@ impl QueryHandler {
         if is_live {
             return Ok(events(LiveQuery::open(Arc::clone(&self.queries), query, consistency).await?, has_groups));
         }
-        let answer = self.queries.query(query, consistency).await?;
-        if scope.is_some_and(|scope| scope.is_by_content()) && matches!(answer, Answer::Explanation(_)) {
+        if scope.is_some_and(|scope| scope.is_by_content()) && query.explains() {
             let detail = "explain counts the documents of others, so it needs a right without a selector";
             return Err(Problem::new(ProblemKind::NotAllowed, detail).into());
         }
+        let answer = self.queries.query(query, consistency).await?;
         let body = match (format, has_groups) {
             (Format::Json, false) => answer.to_json(),
             (Format::Json, true) => Groups::json_of(&answer.into_page()?).to_vec(),

@@ -12,7 +12,7 @@ use serde::Serialize;
 use skerry_api::transactions::Marked;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::transaction::{IdempotencyKey, Transaction, TransactionId};
-use skerry_model::{Nonce, Scn, cbor};
+use skerry_model::{Nonce, Scn, ShardId, cbor};
 use skerry_store::{Direction, Limit, OrderedStore};
 
 use super::open::not_found;
@@ -193,16 +193,9 @@ impl TransactionService {
         shard: &Shard,
         key: &RequestKey,
     ) -> Result<Option<StoredAnswer>, Problem> {
-        let stored = stored(shard, key).await?;
-        if stored.is_none() && key.is_counted && shard.state.store().read(counted_keys).await? >= KEYS_MAX {
-            let detail = format!(
-                "shard {} keeps {KEYS_MAX} idempotency keys of the last 24 hours, the limit: try again later, or \
-                 without a key",
-                shard.id
-            );
-            return Err(Problem::new(ProblemKind::Overloaded, detail));
-        }
-        Ok(stored)
+        let key = *key;
+        let id = shard.id;
+        shard.state.store().read(move |rows| read_or_check_room(rows, id, &key)).await
     }
 
     /// Deletes the oldest answers if they are old enough. Returns whether there may be more.
@@ -227,6 +220,21 @@ impl TransactionService {
 async fn stored(shard: &Shard, key: &RequestKey) -> Result<Option<StoredAnswer>, Problem> {
     let (rows, name) = (shard.state.store(), key.name);
     rows.read(move |rows| answer::read::<read::Error>(rows, name)).await.map_err(|error| storage_problem(&error))
+}
+
+fn read_or_check_room(
+    rows: &impl OrderedStore,
+    shard: ShardId,
+    key: &RequestKey,
+) -> Result<Option<StoredAnswer>, Problem> {
+    let stored = answer::read::<read::Error>(rows, key.name).map_err(|error| storage_problem(&error))?;
+    if stored.is_none() && key.is_counted && counted_keys(rows)? >= KEYS_MAX {
+        let detail = format!(
+            "shard {shard} keeps {KEYS_MAX} idempotency keys of the last 24 hours, the limit: try again later, or without a key"
+        );
+        return Err(Problem::new(ProblemKind::Overloaded, detail));
+    }
+    Ok(stored)
 }
 
 /// The stored keys of a shard, as they count towards [`KEYS_MAX`].

@@ -135,9 +135,7 @@ impl Subscription {
                 }
             }
         }
-        let mut digest = [0; 16];
-        hasher.finalize_xof().fill(&mut digest);
-        Digest(digest)
+        Digest::finish(&hasher)
     }
 }
 
@@ -148,12 +146,12 @@ pub struct Digest(#[serde(with = "serde_bytes")] [u8; 16]);
 
 impl Digest {
     pub(crate) fn of(kind: &str, value: &impl Serialize) -> Self {
+        Self::finish(blake3::Hasher::new().update(kind.as_bytes()).update(&skerry_model::cbor::encode(value)))
+    }
+
+    fn finish(hasher: &blake3::Hasher) -> Self {
         let mut digest = [0; 16];
-        blake3::Hasher::new()
-            .update(kind.as_bytes())
-            .update(&skerry_model::cbor::encode(value))
-            .finalize_xof()
-            .fill(&mut digest);
+        hasher.finalize_xof().fill(&mut digest);
         Self(digest)
     }
 }

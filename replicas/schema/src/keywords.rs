@@ -10,6 +10,8 @@ const COMMON: &str = "$anchor $comment $defs $dynamicAnchor $id $recursiveAnchor
     minProperties minimum multipleOf not oneOf pattern patternProperties properties required title type uniqueItems \
     additionalItems";
 const ANNOTATIONS: &str = "$comment $defs $id $schema default definitions deprecated description examples id title";
+/// Annotations that an author may mistake for checks.
+const ACCESS_ANNOTATIONS: &str = "readOnly writeOnly";
 /// The keywords that came with a draft. The first row has those of draft 6.
 const KEYWORDS_SINCE: [&str; 4] = [
     "const contains propertyNames",
@@ -29,7 +31,7 @@ fn has(words: &str, word: &str) -> bool {
 pub(crate) fn is_known(keyword: &str) -> bool {
     keyword.starts_with("x-")
         || has(COMMON, keyword)
-        || has("readOnly writeOnly", keyword)
+        || has(ACCESS_ANNOTATIONS, keyword)
         || KEYWORDS_SINCE.iter().any(|keywords| has(keywords, keyword))
 }
 
@@ -45,7 +47,7 @@ pub(crate) fn why_ignored(draft: Draft, keyword: &str, subschema: &Value) -> Opt
     };
     let is_later = |table: [&str; 4], word| table[rows..].iter().any(|words| has(words, word));
     match (keyword, &subschema[keyword]) {
-        ("readOnly" | "writeOnly", Value::Bool(true)) => Some("it is only an annotation"),
+        (_, Value::Bool(true)) if has(ACCESS_ANNOTATIONS, keyword) => Some("it is only an annotation"),
         _ if is_later(KEYWORDS_SINCE, keyword) => Some(TOO_OLD),
         ("format", Value::String(format)) if is_later(FORMATS_SINCE, format) => Some(TOO_OLD),
         ("format", Value::String(format))

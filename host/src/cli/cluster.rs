@@ -284,8 +284,9 @@ struct ClusterState {
 
 /// One line for each job and reason of a node, however many shards it has.
 fn stalled_jobs(jobs: &[StalledJob]) -> String {
-    let line =
-        |StalledJob { name, node, reason, .. }: &StalledJob| format!("\nThe job {name} waits on node {node}: {reason}");
+    let line = |StalledJob { name, node, reason, .. }: &StalledJob| {
+        format!("\nThe job {name} is stalled on node {node}: {reason}")
+    };
     let lines: BTreeSet<String> = jobs.iter().map(line).collect();
     if lines.is_empty() { String::new() } else { format!("\n{}", String::from_iter(lines)) }
 }

@@ -44,7 +44,7 @@ fn a_node_with_a_low_disk_deletes_unused_files_and_names_the_jobs_that_wait() {
     sample.attach(&core, "1");
     cluster.cli(&["delete", "orders", "1"]).unwrap();
     disk.fill();
-    let reason = "The job expire waits on node 1: the disk is nearly full";
+    let reason = "The job expire is stalled on node 1: the disk is nearly full";
     until("a job that waits", || cluster.cli(&["status"]).unwrap().contains(reason).then_some(()));
     assert!(metric(&core, r#"skerry_maintenance_stalled_seconds{name="expire"}"#) > 0.0);
     sample.leaves(&cluster.data(0));

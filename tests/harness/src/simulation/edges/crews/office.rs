@@ -377,8 +377,8 @@ impl Desk {
     fn excuse_for_refusal(&self, problem: &Problem, job: Option<&str>, marks: &[Mark]) -> Option<Excuse> {
         let ledger = &self.company.books().ledger;
         let job = job?;
-        // Only the words tell these refusals apart, also for a person.
-        let says = |words| problem.detail.contains(words);
+        // These refusals have one kind and no `Reason`, so only their words tell them apart.
+        let says = |words| problem.kind == ProblemKind::Refused && problem.detail.contains(words);
         if matches!(problem.kind, ProblemKind::CollectionNotFound | ProblemKind::StrandedNotFound) {
             ledger.is_of_deleted_collection(job, marks).then_some(Excuse::WorkOfDeletedCollection)
         } else if problem.is_erased() {

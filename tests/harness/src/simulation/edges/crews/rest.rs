@@ -392,8 +392,10 @@ impl Desk {
     }
 }
 
+/// Only the advice in the refusal names the cluster, so the operator copies it from there.
 fn cluster_to_retire(error: &client::Error) -> Option<Origin> {
-    let (_, rest) = error.problem()?.detail.split_once("`skerry replica retire ")?;
+    let refusal = error.problem().filter(|problem| problem.kind == ProblemKind::Refused)?;
+    let (_, rest) = refusal.detail.split_once("`skerry replica retire ")?;
     rest.split_once('`')?.0.parse().ok()
 }
 

@@ -236,12 +236,14 @@ impl RawRequest {
         let upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
                        Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
         let mut socket = Self::begin(url, "GET /v1/sync/automerge", token, upgrade);
-        socket.hear("\r\n\r\n");
+        let head = socket.hear("\r\n\r\n");
+        assert!(head.contains("101 Switching Protocols"), "{head}");
         socket.send_automerge(
             &json!({ "type": "join", "senderId": "a", "supportedProtocolVersions": ["1"] }),
             Vec::new(),
         );
-        socket.next_automerge();
+        let greeting = format!("{:?}", socket.next_automerge());
+        assert!(greeting.contains("selectedProtocolVersion"), "{greeting}");
         socket
     }
 

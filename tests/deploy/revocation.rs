@@ -58,16 +58,7 @@ fn a_request_cannot_be_finished_after_its_sender_has_lost_access() {
 fn a_blocked_edge_loses_its_websocket() {
     let guarded = Guarded::start();
     let jwt = guarded.enrol("shop", &guarded.enrolment_token("shop", "write")).unwrap();
-    let upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
-                   Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
-    let mut socket = RawRequest::begin(&guarded.cluster.url(0), "GET /v1/sync/automerge", &jwt, upgrade);
-    socket.hear("101 Switching Protocols");
-    let mut join = Vec::new();
-    ciborium::into_writer(&json!({ "type": "join", "senderId": "a", "supportedProtocolVersions": ["1"] }), &mut join)
-        .unwrap();
-    // One binary frame with a mask of zeros (RFC 6455, section 5.2).
-    socket.0.write_all(&[&[0x82, 0x80 | u8::try_from(join.len()).unwrap(), 0, 0, 0, 0], &join[..]].concat()).unwrap();
-    socket.hear("selectedProtocolVersion");
+    let mut socket = RawRequest::automerge(&guarded.cluster.url(0), &jwt);
     guarded.operator(&["replica", "block", "shop"]).unwrap();
     socket.hear("revoked");
 }

@@ -53,6 +53,21 @@ fn object(value: Value) -> Map<String, Value> {
     value.as_object().unwrap().clone()
 }
 
+fn insert(at: usize, text: &str) -> Write {
+    Write::Operation(json!({"splice": [{"path": "/text", "at": at, "insert": text}]}))
+}
+
+/// All replicas have a board with this text. The core raises its format first, if one is given.
+fn world_with_text(text: &str, format: Option<Format>) -> World {
+    let mut world = World::with_text(&[("boards", "lww")], "/text");
+    if let Some(format) = format {
+        world.core.step(&CatalogStep::RaiseFormat(format));
+    }
+    world.core.write(&board(), Write::Put(object(json!({"text": text})))).unwrap();
+    world.settle();
+    world
+}
+
 fn churn(world: &mut World, rounds: u32) {
     for round in 0..rounds {
         world.core.now_ms += 1;
@@ -110,11 +125,7 @@ proptest! {
 
 #[test]
 fn text_that_was_typed_offline_survives_several_epochs() {
-    let mut world = World::with_text(&[("boards", "lww")], "/text");
-    world.core.write(&board(), Write::Put(json!({"text": "one two"}).as_object().unwrap().clone())).unwrap();
-    world.settle();
-    let insert =
-        |at: usize, text: &str| Write::Operation(json!({"splice": [{"path": "/text", "at": at, "insert": text}]}));
+    let mut world = world_with_text("one two", None);
     world.edges[0].write(&board(), insert(7, " three")).unwrap();
     world.edges[0].write(&board(), insert(0, "zero ")).unwrap();
     for _ in 0..3 {
@@ -133,11 +144,7 @@ fn text_that_was_typed_offline_survives_several_epochs() {
 
 #[test]
 fn letters_that_two_writers_type_into_one_word_survive_several_epochs() {
-    let mut world = World::with_text(&[("boards", "lww")], "/text");
-    world.core.write(&board(), Write::Put(object(json!({"text": "the ligtos"})))).unwrap();
-    world.settle();
-    let insert =
-        |at: usize, text: &str| Write::Operation(json!({"splice": [{"path": "/text", "at": at, "insert": text}]}));
+    let mut world = world_with_text("the ligtos", None);
     world.edges[0].write(&board(), insert(10, "e")).unwrap();
     for (at, letter) in [(9, "u"), (8, "h"), (7, "h")] {
         churn(&mut world, 40);
@@ -152,12 +159,7 @@ fn letters_that_two_writers_type_into_one_word_survive_several_epochs() {
 
 #[test]
 fn splices_that_two_edges_reapply_at_once_merge_by_character() {
-    let mut world = World::with_text(&[("boards", "lww")], "/text");
-    world.core.step(&CatalogStep::RaiseFormat(Format::newest()));
-    world.core.write(&board(), Write::Put(object(json!({"text": "the ligtous"})))).unwrap();
-    world.settle();
-    let insert =
-        |at: usize, text: &str| Write::Operation(json!({"splice": [{"path": "/text", "at": at, "insert": text}]}));
+    let mut world = world_with_text("the ligtous", Some(Format::newest()));
     world.edges[0].write(&board(), insert(7, "h")).unwrap();
     world.edges[1].write(&board(), insert(11, "e")).unwrap();
     churn(&mut world, 40);
@@ -174,12 +176,8 @@ fn splices_that_two_edges_reapply_at_once_merge_by_character() {
 /// The copies of late changes can stand in another order than their originals.
 #[test]
 fn a_splice_into_words_that_have_moved_does_not_double_them() {
-    let mut world = World::with_text(&[("boards", "lww")], "/text");
-    world.core.step(&CatalogStep::RaiseFormat(Format::newest()));
-    world.core.write(&board(), Write::Put(object(json!({"text": "憺憹甾三"})))).unwrap();
-    world.settle();
-    let typed = json!({"splice": [{"path": "/text", "at": 1, "insert": "畻"}]});
-    world.edges[0].write(&board(), Write::Operation(typed)).unwrap();
+    let mut world = world_with_text("憺憹甾三", Some(Format::newest()));
+    world.edges[0].write(&board(), insert(1, "畻")).unwrap();
     world.core.write(&board(), Write::Patch(json!({"text": "甾三憺憹"}))).unwrap();
     churn(&mut world, 40);
     world.settle();
@@ -189,12 +187,7 @@ fn a_splice_into_words_that_have_moved_does_not_double_them() {
 
 #[test]
 fn text_that_two_copies_of_a_folder_reapply_appears_once() {
-    let mut world = World::with_text(&[("boards", "lww")], "/text");
-    world.core.step(&CatalogStep::RaiseFormat(Format::newest()));
-    world.core.write(&board(), Write::Put(object(json!({"text": ""})))).unwrap();
-    world.settle();
-    let insert =
-        |at: usize, text: &str| Write::Operation(json!({"splice": [{"path": "/text", "at": at, "insert": text}]}));
+    let mut world = world_with_text("", Some(Format::newest()));
     world.edges[0].write(&board(), insert(0, "rope")).unwrap();
     world.edges[1] = world.edges[0].copy(9);
     world.edges[0].write(&board(), insert(4, " long")).unwrap();
@@ -369,9 +362,8 @@ fn text_that_was_typed_before_the_document_arrived_is_kept() {
         local: false,
     });
     world.settle();
-    let insert = |text: &str| Write::Operation(json!({"splice": [{"path": "/text", "at": 0, "insert": text}]}));
     world.edges[0].write(&board(), Write::Patch(json!({"by": "edge"}))).unwrap();
-    world.edges[0].write(&board(), insert("edge")).unwrap();
+    world.edges[0].write(&board(), insert(0, "edge")).unwrap();
     world.core.write(&board(), Write::Patch(json!({"text": "core"}))).unwrap();
     churn(&mut world, 40);
     assert!(world.core.epoch(&board()) > Epoch::default());

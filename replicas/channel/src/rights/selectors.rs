@@ -56,10 +56,12 @@ impl Rights {
     /// The first part of a selection that no right covers.
     #[must_use]
     pub fn missing_in(&self, selection: &Selection) -> Option<String> {
-        let readable = self.selection();
-        let own = readable.scopes()?;
+        // Each pull asks this, and `Self::selection` would compare all rights with each other.
+        let plain = Selection::from(self.readable());
+        let plain = plain.scopes()?;
         let Some(wanted) = selection.scopes() else { return Some(Right::Read(None).to_string()) };
-        wanted.iter().find(|scope| !own.iter().any(|own| own.includes(scope))).map(|scope| format!("read:{scope}"))
+        let is_covered = |scope: &Scope| plain.iter().chain(self.scopes(READERS)).any(|own| own.includes(scope));
+        wanted.iter().find(|scope| !is_covered(scope)).map(|scope| format!("read:{scope}"))
     }
 
     /// The same query, among the documents that can be read.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Answers to frames are held from this many bytes on. If the connection breaks, the edge or cluster asks only for the rest.
-pub const ANSWER_HELD_BYTES_MIN: usize = 16 << 10;
+pub const ANSWER_HELD_BYTES_MIN: usize = crate::sync::limits::RESUMABLE_ANSWER_BYTES_MIN;
 /// How far a node may be behind the leaders to count as ready.
 pub const READY_STALENESS: Duration = Duration::from_secs(1);
 /// Days for which an enrolment token is valid, unless an operator sets another number.

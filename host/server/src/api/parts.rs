@@ -18,7 +18,6 @@ use skerry_api::respond::Json;
 use skerry_channel::frame;
 use skerry_model::problem::{Problem, ProblemKind};
 
-use crate::api::limits::ANSWER_HELD_BYTES_MIN;
 use crate::sync::EncodedAnswer;
 use crate::sync::frames::Frames;
 
@@ -100,9 +99,9 @@ pub(super) async fn rest_of_answer(
 
 /// A long answer is kept for [`rest_of_answer`].
 pub(super) fn respond(frames: &Frames, answer: EncodedAnswer, reserved: Option<Reserved>) -> Response {
-    let tag = (answer.frame.len() >= ANSWER_HELD_BYTES_MIN).then(|| {
-        frames.keep_encoded(&answer);
-        [(ETAG, format!("\"{}\"", answer.digest))]
+    let tag = answer.digest.as_deref().map(|digest| {
+        frames.keep_encoded(digest, &answer.frame);
+        [(ETAG, format!("\"{digest}\""))]
     });
     let frame = match reserved {
         Some(reserved) => reserved.hold(answer.frame),

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use super::SyncService;
 use super::frames::failed;
-use super::limits::{LARGE_ANSWER_BYTES_MIN, SHARED_ANSWERS_ONE_IN, SHARED_OVERHEAD_BYTES};
+use super::limits::{LARGE_ANSWER_BYTES_MIN, RESUMABLE_ANSWER_BYTES_MIN, SHARED_ANSWERS_ONE_IN, SHARED_OVERHEAD_BYTES};
 use crate::env::executor::compute;
 use crate::shard::DocumentId;
 
@@ -114,7 +114,8 @@ impl Reply {
 #[derive(Clone)]
 pub struct EncodedAnswer {
     pub frame: Bytes,
-    pub digest: Arc<str>,
+    /// `None` for a short frame, which is not kept for a resumption.
+    pub digest: Option<Arc<str>>,
 }
 
 impl EncodedAnswer {
@@ -122,7 +123,8 @@ impl EncodedAnswer {
     /// If the answer is too long for a frame.
     pub fn of(answer: &impl serde::Serialize) -> Result<Self, Problem> {
         let frame = frame::encode(answer).map_err(|error| Problem::new(ProblemKind::TooLarge, error.to_string()))?;
-        Ok(Self { digest: frame::digest(&frame).into(), frame })
+        let digest = (frame.len() >= RESUMABLE_ANSWER_BYTES_MIN).then(|| Arc::from(frame::digest(&frame)));
+        Ok(Self { frame, digest })
     }
 }
 

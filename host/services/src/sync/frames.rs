@@ -16,7 +16,6 @@ use skerry_model::problem::{Problem, ProblemKind};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout};
 
-use super::EncodedAnswer;
 use crate::env::executor::compute;
 use crate::node::Node;
 use crate::sync::limits::{
@@ -169,12 +168,12 @@ impl Frames {
     /// rest.
     pub fn keep(&self, answer: &[u8]) -> String {
         let digest = frame::digest(answer);
-        self.keep_encoded(&EncodedAnswer { frame: Bytes::copy_from_slice(answer), digest: digest.as_str().into() });
+        self.keep_encoded(&digest, &Bytes::copy_from_slice(answer));
         digest
     }
 
     #[doc(hidden)]
-    pub fn keep_encoded(&self, EncodedAnswer { frame, digest }: &EncodedAnswer) {
+    pub fn keep_encoded(&self, digest: &str, frame: &Bytes) {
         self.answers.lock().insert(self.key(digest), frame.clone(), frame.len());
     }
 

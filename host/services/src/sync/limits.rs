@@ -15,6 +15,9 @@ pub const FRAME_UNUSED_MAX: Duration = Duration::from_mins(15);
 pub const SLOWEST_LINE_BYTES_PER_SECOND: u64 = 1_000;
 /// An unfinished frame counts as at least this many bytes, so that tiny frames cannot fill the memory with their digests.
 pub const FRAME_HELD_BYTES_MIN: usize = 1 << 10;
+/// An answer of at least this many bytes gets a digest, by which its receiver can ask for the rest after an interruption.
+#[doc(hidden)]
+pub const RESUMABLE_ANSWER_BYTES_MIN: usize = 16 << 10;
 /// About how many frames the held bytes are. The number only sets the size of tables.
 pub const FRAMES_HELD_ESTIMATE: usize = 256;
 /// Large frames from edges that a node decodes at once, since they take memory. A frame counts until it is answered,

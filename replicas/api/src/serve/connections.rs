@@ -44,8 +44,9 @@ pub(super) struct Connection {
     pub(super) is_anonymous: Arc<AtomicBool>,
     /// [`Registry::opened`] at the last answer to a request with credentials.
     used: AtomicU64,
-    /// The end of the [`GRACE_PERIOD`]. `None` after the first answer.
-    spared_until: Mutex<Option<Instant>>,
+    /// The end of the [`GRACE_PERIOD`]. The first answer ends that period earlier.
+    spared_until: Option<Instant>,
+    has_answered: AtomicBool,
     /// Closes the connection as soon as it is idle.
     pub(super) close: CancellationToken,
     /// `None` on the admin socket and the node port.
@@ -73,8 +74,8 @@ pub(super) struct Opened {
 
 impl Opened {
     pub(super) fn note_answer(&self) {
-        let Connection { is_busy, has_sent, is_anonymous, used, spared_until, .. } = &*self.connection;
-        *spared_until.lock() = None;
+        let Connection { is_busy, has_sent, is_anonymous, used, has_answered, .. } = &*self.connection;
+        has_answered.store(true, Relaxed);
         if !is_anonymous.load(Relaxed) {
             used.store(self.connections.0.opened.load(Relaxed), Relaxed);
         }
@@ -86,7 +87,7 @@ impl Opened {
 impl Connections {
     pub(super) fn open(&self, tcp: Option<SharedTcp>) -> Opened {
         let id = self.0.opened.fetch_add(1, Relaxed);
-        let spared_until = Mutex::new(Some(Instant::now() + GRACE_PERIOD));
+        let spared_until = Some(Instant::now() + GRACE_PERIOD);
         let connection = Arc::new(Connection { used: id.into(), spared_until, tcp, ..Connection::default() });
         self.0.open.lock().insert(id, Arc::clone(&connection));
         self.0.count.fetch_add(1, Relaxed);
@@ -114,7 +115,7 @@ impl Connections {
         idle.sort_by_cached_key(|it| it.used.load(Relaxed));
         idle.truncate(idle.len().div_ceil(CLOSED_ONE_IN));
         // Filtering first would let a flood of new connections drive out recently used connections.
-        idle.retain(|it| it.spared_until.lock().is_none_or(|end| end <= now));
+        idle.retain(|it| it.has_answered.load(Relaxed) || it.spared_until.is_none_or(|end| end <= now));
         idle.iter().for_each(|it| it.close.cancel());
     }
 

@@ -92,7 +92,7 @@ pub fn new(folder: &Path, name: &PluginName, language: Language, kind: PluginKin
 /// Like [`new`], for a write rule.
 ///
 /// # Errors
-/// The same.
+/// The errors of [`new`].
 pub fn new_write_rule(folder: &Path, name: &PluginName, language: Language) -> Result<Project, Error> {
     from_template(folder, name, language, "write-rule")
 }

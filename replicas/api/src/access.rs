@@ -478,7 +478,7 @@ pub fn authorize(principal: Principal, needed: Needed) -> Result<Principal, Prob
 /// Like [`authorize`]. A right with a selector is enough on the routes that check each document, and only there.
 ///
 /// # Errors
-/// The same.
+/// The errors of [`authorize`].
 #[doc(hidden)]
 pub fn authorize_route(principal: Principal, needed: Needed, uri: &Uri) -> Result<Principal, Problem> {
     let path = || uri.path().split('/').skip(1).collect::<Vec<_>>();

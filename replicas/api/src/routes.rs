@@ -89,7 +89,7 @@ impl DocumentRoutes {
         Self::of_core_with(documents, transactions, clusters, None)
     }
 
-    /// The same. Without `selected`, they refuse senders whose rights have selectors.
+    /// The routes of a core node. Without `selected`, they refuse senders whose rights have selectors.
     #[doc(hidden)]
     pub fn of_core_with(
         documents: impl Documents,

@@ -49,7 +49,7 @@ pub const OFFERS_MAX: usize = 100;
 pub const OFFERED_BYTES_MAX: usize = 4 << 20;
 /// Entries that one report asks about, and entries that it discards.
 pub const REPORTED_TICKETS_MAX: usize = 1_000;
-/// The same for nodes before format 16, and for edges before protocol 3.
+/// Rights in one list that nodes before format 16, and edges before protocol 3, can read.
 pub(crate) const OLDER_RIGHTS_MAX: usize = 64;
 /// Values of claims that an issuer requires.
 pub const REQUIREMENTS_MAX: usize = 32;
@@ -69,7 +69,7 @@ pub const PULL_WAIT_MS_MAX: u32 = 30_000;
 pub const RUNS_MAX: usize = 8;
 /// Ranges of equal verdicts that a shard remembers of one incarnation, besides the replica's last batch.
 pub const VERDICT_RANGES_MAX: usize = 64;
-/// The same with the last batch.
+/// Ranges of equal verdicts of one incarnation, including those of the replica's last batch.
 pub const SENT_RANGES_MAX: usize = VERDICT_RANGES_MAX + PUSH_CHANGES_MAX;
 /// How far an incarnation's number may be ahead of the last one that the shard has seen from the replica.
 pub const INCARNATIONS_AHEAD_MAX: u32 = 1 << 20;

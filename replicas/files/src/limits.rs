@@ -22,9 +22,9 @@ pub(crate) const TITLE_ROWS_MAX: usize = 30;
 pub(crate) const TOTALS_MAX: usize = 100_000;
 /// Different bytes outside ASCII that are needed to trust the guess of Windows-1252.
 pub(crate) const WESTERN_BYTES_MIN: usize = 4;
-/// The same for another code page of single bytes.
+/// Different bytes outside ASCII that are needed to trust the guess of another code page of single bytes.
 pub(crate) const CODE_PAGE_BYTES_MIN: usize = 8;
-/// The same for an encoding of East Asia.
+/// Different bytes outside ASCII that are needed to trust the guess of an encoding of East Asia.
 pub(crate) const EAST_ASIAN_BYTES_MIN: usize = 24;
 /// Digits of an integer that a spreadsheet keeps. A longer one is an identifier.
 pub(crate) const INTEGER_DIGITS_MAX: usize = 15;

@@ -80,7 +80,7 @@ impl RuleCheck<'_> {
     /// Checks that a merge may turn the view `present` into `merged`.
     ///
     /// # Errors
-    /// The same.
+    /// The errors of [`Self::check`].
     pub fn check_merge(&self, present: Option<&View>, merged: Option<&View>) -> Result<(), Problem> {
         self.ask(present, merged, true)
     }
@@ -88,7 +88,7 @@ impl RuleCheck<'_> {
     /// Checks changes that `document` has merged, and that have turned its view from `present` into `merged`.
     ///
     /// # Errors
-    /// The same.
+    /// The errors of [`Self::check`].
     pub fn check_merged(
         &self,
         document: &JsonDocument,

@@ -38,7 +38,7 @@ pub const NODE_WORK_BYTES_MAX: usize = 64 << 20;
 pub const NODE_WORK_BYTES_MIN: usize = 16 << 10;
 /// Appends of one shard and connection that wait for the disk. Above that, the node stops reading from the connection.
 pub const NODE_APPENDS_MAX: usize = 16;
-/// The same limit for connections with long requests: the peer may have to install a snapshot or compile a plugin.
+/// How long a peer may send nothing on a connection with long requests. It may have to install a snapshot or compile a plugin.
 pub const NODE_BULK_SILENCE_MAX: Duration = Duration::from_secs(60);
 /// How long a peer may send nothing on the connection for votes and heartbeats. Each node reports its progress there
 /// every `PROMISE_PAUSE`.

@@ -184,7 +184,7 @@ impl StoppedNode {
     /// Like [`Self::make_sole_member`], and keeps the revocations that an archive has from after the folder's last record.
     ///
     /// # Errors
-    /// The same.
+    /// The errors of [`Self::make_sole_member`].
     #[doc(hidden)]
     pub async fn make_sole_member_revoking(
         &self,

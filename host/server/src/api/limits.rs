@@ -20,11 +20,11 @@ pub const TRIAL_BYTES_MAX: usize = 24 << 20;
 pub const RESOLVED_SECONDS_MAX: u64 = 3_600;
 /// The largest number of versions on a page of a document's history.
 pub const HISTORY_LIMIT_MAX: usize = 1_000;
-/// The same number if the request names no limit.
+/// The number of versions on a page of a document's history if the request names no limit.
 pub const HISTORY_LIMIT_DEFAULT: usize = 100;
 /// The largest number of stranded documents on a page.
 pub const STRANDED_LIMIT_MAX: usize = 1_000;
-/// The same number if the request names no limit.
+/// The number of stranded documents on a page if the request names no limit.
 pub const STRANDED_LIMIT_DEFAULT: usize = 100;
 /// Event streams that clients have open at one node. Above that, the answer is 429.
 pub const EVENT_STREAMS_MAX: usize = 4_096;

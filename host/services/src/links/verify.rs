@@ -94,8 +94,8 @@ pub(super) fn advance(
 }
 
 impl LinkService {
-    /// A time, in milliseconds since 1970, up to which this cluster has read the writes of all linked ones. A digest is sent only at
-    /// the end of a feed, so its time tells that also for a cluster that writes nothing.
+    /// A time, in milliseconds since 1970, up to which this cluster has read the writes of all linked ones. It is the time of the
+    /// oldest verification. A cluster sends its digest only at the end of its feed, and also if it writes nothing.
     pub(crate) fn read_up_to_ms(&self) -> Result<u64, Problem> {
         self.remote_shards()
             .into_iter()

@@ -121,7 +121,7 @@ impl PluginService {
         self.audit.audited.fetch_add(1, Ordering::Relaxed);
         if let Some(inputs) = diverging {
             tracing::error!(collection = %name, %key, %digest, %version, "a plugin's result differs from the leader's");
-            // Before the alarm, so that whoever follows it finds them.
+            // The inputs are stored first, so that an operator who sees the alarm finds them.
             self.keep_inputs(&name, digest, version, &inputs);
             self.audit.divergences.fetch_add(1, Ordering::Relaxed);
         }

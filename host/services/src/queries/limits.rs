@@ -4,5 +4,5 @@
 pub const QUERY_ATTEMPTS_MAX: usize = 3;
 /// Changes of one shard that are matched against the live queries at once. If more are waiting, all queries run again.
 pub const LIVE_CHANGES_MAX: usize = 16_384;
-/// The same in bytes of views.
+/// Bytes of the views in the changes of one shard that are matched against the live queries at once.
 pub const LIVE_CHANGES_BYTES_MAX: usize = 64 << 20;

@@ -111,8 +111,8 @@ impl QueryService {
         ))
     }
 
-    /// Waits for all shards. Returns the SCN that the query reads, and whether the client has named it. Without an SCN, each shard
-    /// shows its newest versions. All pages show the moment of the first page.
+    /// Waits until all shards are fresh enough for a query. Returns the SCN that the query reads, and whether the request has fixed
+    /// that SCN by `as_of` or by a cursor. Without an SCN, each shard shows its newest versions.
     async fn moment(&self, query: &Query, consistency: Option<&Consistency>) -> Result<(Option<Scn>, bool), Problem> {
         let shards = self.node.shards();
         let scn = match (query.moment(), consistency) {

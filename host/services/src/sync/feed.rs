@@ -40,7 +40,8 @@ pub struct Feed<'a> {
     pub bytes_target: usize,
     /// Whether the receiver can load a document that its engine has saved whole.
     pub takes_saved: bool,
-    /// Whether the receiver can change a state by patches.
+    /// Whether the receiver can change a state by patches. An edge also clears this flag of its pull once it lacks a selected
+    /// document, and then gets such documents whole.
     pub takes_patches: bool,
     /// Whether the receiver can read compact batches.
     pub takes_compact: bool,
@@ -194,7 +195,7 @@ impl Feed<'_> {
         self.batch_with(from, subscription, manifest, |_, heads| Ok(heads))
     }
 
-    /// The same. In a copy, `add` puts the heads that selectors match into each step after a document.
+    /// Like [`Self::batch`]. In a copy, `add` puts the heads that selectors match into each step after a document.
     pub(super) fn batch_with<E: From<Error>>(
         &self,
         from: &Cursor,

@@ -67,29 +67,29 @@ pub(crate) const BACKLOG_COUNTED_MAX: usize = 100_000;
 pub(crate) const DEMOTED_FIRST_PUSHES_MAX: u32 = 256;
 /// Characters that are kept of the name of an edge's application.
 pub(super) const APP_CHARS_MAX: usize = 100;
-/// Turns for pushes. More would only lengthen the queues in which the writes of other clients wait.
+/// Turns (permits to work) that all pushes share. More turns would only lengthen the queues for the writes of other clients.
 pub(super) const PUSH_TURNS: u32 = 32;
-/// A push takes a further turn for this many changes.
+/// A push takes one more turn for each group of this many changes.
 pub(super) const CHANGES_PER_TURN: usize = 8;
-/// The turns of one push. A full window of one edge leaves room for other edges.
+/// The most turns that one push takes, so that a full window of one edge leaves turns for other edges.
 pub(super) const TURNS_PER_PUSH_MAX: u32 = PUSH_TURNS / 4;
 /// Pulls that read at the same time.
 pub(super) const READ_TURNS: u32 = 8;
-/// Hellos that wait among the requests of connected edges.
+/// Hellos that may compete with the requests of connected edges at the same time.
 pub(super) const HELLO_TURNS: usize = 8;
-/// Woken pulls that wait among the tasks of other clients.
+/// Woken pulls that may compete with the tasks of other clients at the same time.
 pub(super) const WAKE_TURNS: usize = 8;
-/// Longer work gives up its turn. It probably waits for a leader or a plugin, which other edges may not need.
+/// How long a request keeps its turn. A slower request probably waits for a leader or a plugin, which other edges may not need.
 pub(super) const TURN_MAX: Duration = Duration::from_millis(500);
 /// How long a request waits for its turn. An edge gives up after 20 s.
 pub(super) const TURN_WAIT_MAX: Duration = Duration::from_secs(12);
-/// A push counts as a further edge for this many bytes.
+/// A push takes one more seat for each part of this many bytes. A waiting edge takes one seat.
 pub(super) const SEAT_BYTES: usize = 16 << 10;
 /// The seats of one user or enrolled edge at a node that is more than half full.
 pub(super) const HOLDER_SEATS_MAX: usize = 256;
 /// The shortest time between two warnings that the node is full.
 pub(super) const FULL_LOGGED_EVERY: Duration = Duration::from_mins(1);
-/// From this many edges on, a node lets them spread over the cluster. Fewer stay where they were sent.
+/// A node with this many edges lets them spread over the cluster. With fewer edges, each stays at its configured node.
 pub(super) const CROWDED_EDGES_MIN: usize = 100;
 /// The time between the returns of two edges that found no room.
 pub(super) const RETURN_SPACING: Duration = Duration::from_millis(10);
@@ -97,11 +97,12 @@ pub(super) const RETURN_SPACING: Duration = Duration::from_millis(10);
 pub(super) const RETURN_AFTER: (Duration, Duration) = (Duration::from_secs(5), Duration::from_mins(5));
 /// How long a full node holds the pull of an older edge that has unsent changes, in milliseconds.
 pub(super) const SHORT_POLL_MS: u32 = 1_000;
-/// Answers that are kept for other edges take one of this many parts of the memory for answers.
+/// The memory for answers, divided by this number, is the limit for answers that are kept for other edges.
 pub(super) const SHARED_ANSWERS_ONE_IN: usize = 16;
 /// About the memory of a kept answer, and of each of its documents, besides their content.
 pub(super) const SHARED_OVERHEAD_BYTES: usize = 512;
-/// An answer with less content is encoded at once, and needs no reservation.
+/// An answer with fewer bytes of content than this is encoded at once, and reserves no memory.
 pub(super) const LARGE_ANSWER_BYTES_MIN: usize = 8 << 10;
-/// The feed entries that show whether a backlog is long, and mostly about other documents. Tests reach that with few writes.
+/// Feed entries that a pull reads to decide whether its backlog is long, and mostly outside its subscription. A debug build reads
+/// fewer, so that tests need few writes.
 pub(super) const BACKLOG_SAMPLE: usize = if cfg!(debug_assertions) { 4 } else { 128 };

@@ -71,10 +71,10 @@ impl Simulation {
         Ok(self.cover(plugin, seed, rounds)?.report)
     }
 
-    /// The same, with the counts of the invariants.
+    /// Like [`Self::run`], and also returns the counts of the invariants.
     ///
     /// # Errors
-    /// The same.
+    /// [`Error::Found`], or the file does not fit the plugin.
     #[doc(hidden)]
     pub fn cover(&self, plugin: &CompiledPlugin, seed: u64, rounds: u32) -> Result<Coverage, Error> {
         let calls_before = plugin.calls().answered();

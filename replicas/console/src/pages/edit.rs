@@ -94,7 +94,7 @@ pub(super) fn write(
     write_to((api, seen), true, method, path, body)
 }
 
-/// The same. A deleted document with an open question has a version, but no content.
+/// Like [`write()`]. A deleted document with an open question has a version, but no content.
 pub(super) fn write_to(
     (api, seen): (&Api, &SeenDocument),
     has_content: bool,

@@ -224,7 +224,7 @@ impl Exchange {
             Ok(Some((taken, replica.missing_components())))
         });
         let taken = taking.await?;
-        // Only once after an absence. Otherwise a busy core would make this edge compare for ever.
+        // Only the first pull after a hello offers a comparison. Otherwise a busy core would make this edge compare for ever.
         if question.with.compare_beyond.is_some() {
             self.activity.has_returned.store(SharedMistake::AlwaysCompares.is_made(), Ordering::Relaxed);
         }

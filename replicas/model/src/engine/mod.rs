@@ -404,7 +404,7 @@ pub trait MergeDocument: Send {
     /// Like [`Self::view`].
     ///
     /// # Errors
-    /// The same.
+    /// The errors of [`Self::view`].
     #[doc(hidden)]
     fn assess(&self, chooser: Chooser<'_>) -> Result<AssessedView, Error> {
         self.view(chooser).map(Into::into)
@@ -413,7 +413,7 @@ pub trait MergeDocument: Send {
     /// Like [`Self::open`].
     ///
     /// # Errors
-    /// The same.
+    /// The errors of [`Self::open`].
     #[doc(hidden)]
     fn assess_conflicts(&self, chooser: Chooser<'_>) -> Result<AssessedConflicts, Error> {
         Ok(AssessedConflicts { open: self.open(chooser)?, ..AssessedConflicts::default() })

@@ -32,10 +32,10 @@ impl PluginService {
         Ok(self.try_deploy_with_rule(name, component).await?.views)
     }
 
-    /// The same, and which recent writes its write rule would refuse.
+    /// Like [`Self::try_deploy`], and also finds the recent writes that the plugin's write rule would refuse.
     ///
     /// # Errors
-    /// The same.
+    /// A problem if the deployment would be refused.
     #[doc(hidden)]
     pub async fn try_deploy_with_rule(&self, name: &PluginName, component: Bytes) -> Result<DeploymentTrial, Problem> {
         let _trial = self.trial()?;

@@ -126,7 +126,8 @@ impl Export {
         Ok(())
     }
 
-    /// A query tells that, unless the server is too old for it.
+    /// Finds out by a query whether the server has all documents, and shows them at one moment. That can change during an export.
+    /// A server that is too old for queries counts as showing each page at its own moment.
     async fn pages(&self, client: &Client) -> Result<Pages, Error> {
         // Only a core node knows the past.
         if self.past.consistency() != Consistency::Linearizable {

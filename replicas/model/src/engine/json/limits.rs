@@ -72,7 +72,7 @@ pub(super) const MEASURE_EVERY_BYTES: usize = 1 << 20;
 pub(super) const DIFFERENCE_STEPS_MAX: usize = 512;
 /// Length of the parts of a text that the coarser search looks for, in words.
 pub(super) const ANCHOR_WORDS: usize = 8;
-/// The same in characters, for the search inside changed words.
+/// Length of the parts that the search inside changed words looks for, in characters.
 pub(super) const ANCHOR_CHARACTERS: usize = 16;
 /// In longer words, each character counts as a word. Some scripts have no spaces.
 pub(super) const WORD_CHARACTERS_MAX: usize = 32;

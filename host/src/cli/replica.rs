@@ -1,6 +1,5 @@
 //! `skerry replica`: the nodes of the cluster, its edges, and the clusters that are linked with it.
 
-use crate::links::TORN_ADVICE;
 use std::fmt::Display;
 use std::path::PathBuf;
 
@@ -10,6 +9,8 @@ use skerry_api::cli::{self, Output, Table, TokenFile, patiently, text_in, utc};
 use skerry_api::client::{Client, ReplicaCommand};
 use skerry_api::selectors::{AllReplicas, WithSelectors};
 use skerry_model::Origin;
+
+use crate::links::TORN_ADVICE;
 
 /// Nodes, edges and linked clusters
 #[derive(Debug, Clone, Subcommand)]

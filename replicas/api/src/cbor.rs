@@ -4,7 +4,6 @@
 use ciborium::Value as Cbor;
 use serde::Serialize;
 use serde_json::{Map, Number, Value};
-
 use skerry_model::{cbor, document};
 
 use crate::limits::{CBOR_DEPTH_MAX, CBOR_VALUES_MAX};

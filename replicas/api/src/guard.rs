@@ -15,7 +15,6 @@ use axum::http::header::{
 };
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-
 use skerry_model::problem::{Problem, ProblemKind};
 
 use crate::access::{Access, Admission, Rule, admit, only_reads, until_revoked};

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use skerry_model::limits::{DOCUMENT_BYTES_MAX, PLUGIN_BYTES_MAX};
-
 use skerry_model::request::SCAN_BYTES_TARGET;
 
 /// The longest body of a document request, in bytes. It is longer than a document, since a body may contain white space

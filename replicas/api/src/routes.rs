@@ -14,7 +14,6 @@ use futures::stream::{self, StreamExt};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
-
 use skerry_model::engine::Write;
 use skerry_model::limits::KEY_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};

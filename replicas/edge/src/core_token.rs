@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use reqwest::header::HeaderValue;
-
 use tokio::task::spawn_blocking;
 
 use crate::account::Account;

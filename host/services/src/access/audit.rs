@@ -8,14 +8,12 @@ use skerry_model::problem::Problem;
 use skerry_store::Direction;
 
 use super::{AccessService, rows};
-use crate::consensus::network::message::{Lane, Request, Response};
-
 use crate::access::limits::{AUDIT_ENTRIES_MAX, AUDIT_FORGET_STEP};
+use crate::consensus::network::message::{Lane, Request, Response};
 use crate::node::limits::PROPOSAL_TIMEOUT;
 use crate::node::refused::Refused;
 use crate::node::shard::Shard;
 use crate::shard::keys::audit::{self, AuditEntry};
-
 use crate::shard::record::Effect;
 
 impl AccessService {

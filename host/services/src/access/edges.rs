@@ -12,14 +12,12 @@ use super::receipts::Receipt;
 use super::{AccessService, row, rows, token_of};
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::messages::access::{EdgeAction, EdgeChange, EdgeChanged};
-
 use crate::node::limits::PROPOSAL_TIMEOUT;
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::node::shard::Shard;
 use crate::shard::keys::edge::{self, StoredEdge};
 use crate::shard::keys::token::{Enrols, StoredToken};
-
 use crate::shard::record::{Effect, TokenUse};
 
 fn refused(detail: impl Into<String>) -> Problem {

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
-use super::naming::FileUser;
 use futures::future::BoxFuture;
 use skerry_api::attachments::{
     Answer, FileCall, FileCursor, FileEnd, FileId, FileReply, FileRequest, LinkedCall, Naming, copy,
@@ -16,6 +15,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::limits::{FILES_STEP, LINK_RETRY_PAUSE, POLL};
+use super::naming::FileUser;
 use super::{AttachmentService, read_rows};
 use crate::links::limits::LINK_POLL;
 use crate::links::wire::{Connection, Target};

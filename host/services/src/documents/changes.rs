@@ -28,7 +28,6 @@ use super::DocumentService;
 use crate::env::executor::compute;
 use crate::evaluate::storage_problem;
 use crate::node::Node;
-
 use crate::shard::DocumentId;
 use crate::shard::keys::horizon;
 use crate::shard::read::Error;

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use parking_lot::Mutex;
-
 use skerry_channel::authority::Authority;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{WriteRequest, Written};

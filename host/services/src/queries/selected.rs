@@ -1,5 +1,7 @@
 //! Reads and writes for senders whose rights have selectors. A list is a query, so that it uses the indexes of their fields.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use skerry_api::access::Principal;
 use skerry_api::documents::Documents as _;
@@ -11,7 +13,6 @@ use skerry_model::policy::EngineKind;
 use skerry_model::problem::Problem;
 use skerry_model::request::{Address, ConflictReport, Consistency, Listed, Page, Read, Scan, WriteRequest, Written};
 use skerry_query::{Find, Found, Query};
-use std::sync::Arc;
 
 use super::QueryService;
 use crate::documents::requests::not_found;

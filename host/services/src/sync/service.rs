@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::pull::CatalogDelivery;
 use bytes::Bytes;
 use skerry_api::access::{Principal, Proof};
 use skerry_api::memory::Reserved;
@@ -19,15 +18,15 @@ use skerry_channel::message::{
 };
 use skerry_channel::push::receiver::Watermark;
 use skerry_channel::push::sender::Confirmed;
-use skerry_store::OrderedStore as _;
-
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{CatalogVersion, Origin};
+use skerry_store::OrderedStore as _;
 
 use super::SyncService;
 use super::admission::{Seat, turns_for};
 use super::fan_out::Reply;
 use super::moves::Arrival;
+use super::pull::CatalogDelivery;
 use super::reissue::may_get_originals;
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::evaluate::storage_problem;

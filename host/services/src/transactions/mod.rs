@@ -67,7 +67,6 @@ use std::sync::atomic::AtomicU64;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-
 use skerry_channel::authority::Scope;
 use skerry_model::env::Random;
 use skerry_model::limits::TRANSACTION_BYTES_MAX;

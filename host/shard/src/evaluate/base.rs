@@ -14,7 +14,6 @@ use skerry_store::OrderedStore;
 use super::rights::{WriteRights, may_read};
 use super::{Context, WorkingDocument, chooser, schema, storage_problem};
 use crate::shard::keys::erasure;
-
 use crate::shard::read::{self, Error};
 
 /// An earlier version of a document, on which a write is based.

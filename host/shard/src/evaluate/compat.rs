@@ -1,25 +1,24 @@
 //! The released functions that later ones have replaced. They convert their arguments, and the product does not call them.
 
-use super::push::{Judged, judge_documents_within};
-use super::transaction::{
-    PartEvaluation, PartRefusal, PlannedDocument, Trial, evaluate_part_within, read_outcome_within, try_writes_within,
-};
-use super::write::{WriteEvaluation, evaluate_writes_within};
-use crate::messages::transaction::DocumentPlan;
-use crate::shard::transaction::DocumentOutcome;
+use bytes::Bytes;
 use skerry_channel::authority::{Authority, Scope};
 use skerry_channel::change::Change;
 use skerry_channel::message::Push;
 use skerry_model::problem::Problem;
 use skerry_model::request::WriteRequest;
 use skerry_model::{Timeline, VersionId};
-
-use bytes::Bytes;
 use skerry_store::{Direction, Error, KeyRange, Limit, OrderedStore, Row};
 
+use super::push::{Judged, judge_documents_within};
+use super::transaction::{
+    PartEvaluation, PartRefusal, PlannedDocument, Trial, evaluate_part_within, read_outcome_within, try_writes_within,
+};
+use super::write::{WriteEvaluation, evaluate_writes_within};
 use super::{Context, LinkEvaluation, WorkingDocument, evaluate_linked_with_rows};
 use crate::messages::link::{LinkedDocument, MergeOutcome};
+use crate::messages::transaction::DocumentPlan;
 use crate::shard::catalog::Collection;
+use crate::shard::transaction::DocumentOutcome;
 
 struct NoRows;
 

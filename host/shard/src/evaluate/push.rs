@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 
 use skerry_channel::authority::Authority;
 use skerry_channel::change::{ChainMark, Change, Original};
@@ -17,7 +18,6 @@ use skerry_model::engine::{self, Author, Delta, Engine, MergeDocument, effective
 use skerry_model::ids::shard_of;
 use skerry_model::policy::{EngineKind, Resolver};
 use skerry_model::problem::{Problem, ProblemKind};
-use std::sync::Arc;
 
 use super::authors::PushAuthors;
 use super::refused::consumptions;

@@ -5,7 +5,6 @@ use std::io;
 use std::time::Duration;
 
 use axum::http::Method;
-
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 
 /// Why a request failed.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use skerry_channel::authority::{Authority, Scope};
 use skerry_channel::rights::Rights;
-
 use skerry_model::CollectionName;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, ConflictReport, Consistency, Page, Read, Scan, WriteRequest, Written};

@@ -1,11 +1,12 @@
 //! After a crash the log has every vote and truncation whose call returned, every entry whose callback was called, and
 //! no gap.
 
+use std::collections::BTreeMap;
+
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::OneshotReceiverOf;
 use parking_lot::Condvar;
 use proptest::prelude::*;
-use std::collections::BTreeMap;
 
 use super::*;
 

@@ -389,20 +389,18 @@ fn a_new_epoch_does_not_harm_changes_to_other_documents() {
     let mut world = World::with_text(&[("boards", "lww")], "/text");
     let at = |key: &str| Address { key: key.parse().unwrap(), ..board() };
     let body = || Write::Put(json!({"text": "one two", "who": "core"}).as_object().unwrap().clone());
-    let splice =
-        |at: usize, text: &str| Write::Operation(json!({"splice": [{"path": "/text", "at": at, "insert": text}]}));
     for key in ["one", "typed", "deleted", "patched"] {
         world.core.write(&at(key), body()).unwrap();
     }
     world.settle();
     let edge = &mut world.edges[0];
     edge.write(&at("one"), Write::Patch(json!({"mark": 1}))).unwrap();
-    edge.write(&at("typed"), splice(7, " three")).unwrap();
-    edge.write(&at("typed"), splice(13, " four")).unwrap();
+    edge.write(&at("typed"), insert(7, " three")).unwrap();
+    edge.write(&at("typed"), insert(13, " four")).unwrap();
     edge.write(&at("deleted"), Write::Delete).unwrap();
     edge.write(&at("patched"), Write::Patch(json!({"who": "edge", "mark": 1}))).unwrap();
     world.core.now_ms += 60_000;
-    world.core.write(&at("typed"), splice(0, "zero ")).unwrap();
+    world.core.write(&at("typed"), insert(0, "zero ")).unwrap();
     world.core.write(&at("deleted"), Write::Patch(json!({"who": "somebody"}))).unwrap();
     world.core.write(&at("patched"), Write::Patch(json!({"who": "somebody"}))).unwrap();
     churn(&mut world, 40);
@@ -596,7 +594,7 @@ fn a_write_that_is_based_on_an_earlier_epoch_merges() {
         churn(&mut world, 40);
         world.core.write(&board(), Write::Patch(json!({"text": "one! two", "list": [0, 1, 2]}))).unwrap();
     }
-    let typed = Write::Operation(json!({"splice": [{"path": "/text", "at": 7, "insert": " three"}]}));
+    let typed = insert(7, " three");
     world.core.write_on(&board(), typed, base.clone()).unwrap();
     let put = json!({"text": "one two", "list": [1, 2, 3], "noise": ""});
     world.core.write_on(&board(), Write::Put(put.as_object().unwrap().clone()), base).unwrap();

@@ -8,6 +8,7 @@
 //! | `sync`, `move CITY` | the shop syncs, or moves without sending anything yet |
 //! | `link FROM TO` | one city merges the document of another |
 //! | `copy FROM TO` | the same, in the first copy of a city that has returned |
+//! | `relink CITY AT` | the second city removes the first one, and links it again |
 //! | `renew CITY` | the city writes until the document begins an epoch |
 //! | `save CITY`, `revert CITY` | the city returns to an older copy of its folder |
 //!
@@ -116,6 +117,10 @@ impl Cities {
                 }
                 let outcome = self.core(to)?.merge_from(&source, &at()).ok_or("the source lacks the document")?;
                 return if outcome.is_merged() { self.show(to) } else { Ok(format!("{outcome:?}")) };
+            }
+            ("relink", [returning, city]) => {
+                let returning = self.core(returning)?.copy();
+                self.core(city)?.relink(&returning);
             }
             ("save", [city]) => {
                 let copy = self.core(city)?.copy();

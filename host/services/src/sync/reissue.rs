@@ -39,10 +39,12 @@ pub(super) fn may_get_originals(node: &Node) -> bool {
         let cursor = progress.ok().and_then(|progress| progress.cursor);
         !link.is_torn && cursor.is_some_and(|cursor| cursor.reader.number == round && cursor.in_feed().is_some())
     };
-    let has_returned = |cluster| catalog.links.members[&cluster].generation > 1;
     catalog.links_transactions()
         && (catalog.links.away().next().is_some()
-            || catalog.links.others().any(|(cluster, _, link)| has_returned(cluster) && !is_copied(cluster, link)))
+            || catalog
+                .links
+                .others()
+                .any(|(cluster, _, link)| catalog.links.has_returned(cluster) && !is_copied(cluster, link)))
 }
 
 /// For each change of an edge, whether the document contains it. Notes the others.

@@ -45,6 +45,7 @@ use self::table::{Arrival, Doubt, ReissueEffect, Ruling, judge};
 use super::working_document::shared;
 use super::{Context, WorkingDocument, chooser, storage_problem};
 use crate::shard::catalog::Collection;
+use crate::shard::catalog::links::Link;
 use crate::shard::claims::Claim;
 use crate::shard::keys::reissued::{self, Originals, Reissued};
 use crate::shard::keys::stranded::{Cause, StrandedDocument};
@@ -257,7 +258,9 @@ impl<'a> Deduplication<'a> {
 
     /// For a [hidden](Presence::Hidden) original: a complete copy of its cluster would have brought it.
     fn was_never_sent(&self, original: &ChangeName) -> bool {
-        let mut copied = self.context.catalog.links.others().filter(|(.., link)| !link.is_torn);
+        let links = &self.context.catalog.links;
+        let is_returning = |cluster, link: &Link| links.has_returned(cluster) && link.catch_up.is_some();
+        let mut copied = links.others().filter(|(cluster, _, link)| !link.is_torn && !is_returning(*cluster, link));
         original
             .writer()
             .is_some_and(|writer| copied.any(|(cluster, ..)| Writer::edge(&writer.name(), cluster) == *writer))

@@ -57,6 +57,15 @@ impl Core {
         self.step(&CatalogStep::Links(LinkStep::Pieces(other.cluster)));
     }
 
+    /// Removes a cluster and links it again. Its copy has not begun yet.
+    pub fn relink(&mut self, other: &Self) {
+        for _ in 0..2 {
+            let mut member = self.shards[0].catalog.links.members[&other.cluster].clone();
+            member.generation += 1;
+            self.step(&CatalogStep::Links(LinkStep::Member(other.cluster, Box::new(member))));
+        }
+    }
+
     /// Merges a document of another cluster, with its whole history. `None` if that cluster lacks it.
     pub fn merge_from(&mut self, other: &Self, at: &Address) -> Option<MergeOutcome> {
         let source = &other.shards[0];

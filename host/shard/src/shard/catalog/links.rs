@@ -358,6 +358,13 @@ impl Links {
         torn.map_or(Ok(()), |(id, ..)| Err(Error::CatchingUp(self.name_of(id))))
     }
 
+    /// Whether a cluster was removed, and is linked again.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_returned(&self, cluster: ClusterId) -> bool {
+        self.members.get(&cluster).is_some_and(|member| member.is_linked() && member.generation > 1)
+    }
+
     /// The removed and the paused clusters. They may have changes that this one has stopped waiting for.
     pub fn away(&self) -> impl Iterator<Item = ClusterId> {
         let is_own = |id: &ClusterId| self.own.is_some_and(|own| own.cluster == *id);
@@ -752,6 +759,18 @@ impl Catalog {
     }
 
     /// Like [`Catalog::after`], in a catalog that has the new version number already.
+    fn take_member(&mut self, cluster: ClusterId, member: &Member) {
+        let was_linked = self.links.other(cluster).is_ok();
+        self.links.take_member(cluster, member, self.version);
+        let is_back = !was_linked && self.links.other(cluster).is_ok() && self.links.has_returned(cluster);
+        // A third cluster can bring its changes before its own copy has begun. Until the catch-up ends, they may be duplicates.
+        if is_back && self.format >= Format::CUSTODY {
+            self.links.change(cluster, |link| {
+                link.catch_up_from(self.version);
+            });
+        }
+    }
+
     pub(super) fn take_link_step(&mut self, step: &LinkStep) {
         let (links, version) = (&mut self.links, self.version);
         match step.clone() {
@@ -765,7 +784,7 @@ impl Catalog {
                 if self.format >= Format::LINKED_TRANSACTIONS {
                     links.follow_nodes(cluster, &member.description);
                 }
-                links.take_member(cluster, &member, version);
+                self.take_member(cluster, &member);
             }
             LinkStep::Pieces(cluster) => links.change(cluster, |link| {
                 link.catch_up_from(version).is_in_pieces = true;
@@ -779,9 +798,9 @@ impl Catalog {
             LinkStep::Receipt(receipt) => links.deletions.take(receipt),
             LinkStep::Salvaged(id) => drop(links.deletions.unsalvaged.remove(&id)),
             LinkStep::Join { members, route } => {
-                members.iter().for_each(|(cluster, member)| links.take_member(*cluster, member, version));
+                members.iter().for_each(|(cluster, member)| self.take_member(*cluster, member));
                 if let Some((cluster, route)) = route {
-                    links.change(cluster, |link| link.route = Some(route));
+                    self.links.change(cluster, |link| link.route = Some(route));
                 }
             }
             LinkStep::Pause(cluster, is_paused) => links.change(cluster, |link| link.is_paused = is_paused),

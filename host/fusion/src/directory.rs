@@ -131,11 +131,13 @@ impl Directory {
     pub fn reopen(&mut self, touched: &Touched, applied: Option<u64>, now: Duration) {
         self.floor = self.floor.max(applied.unwrap_or_default());
         let Touched::Slots(slots) = touched else {
-            self.writes_to_all -= 1;
+            self.writes_to_all = self.writes_to_all.checked_sub(1).expect("only a write that has begun can end");
             return self.close_all();
         };
         for slot in slots {
-            let Some(Busy::Written { writes, is_hot }) = self.busy.get_mut(slot) else { continue };
+            let Some(Busy::Written { writes, is_hot }) = self.busy.get_mut(slot) else {
+                unreachable!("only a write that has closed {slot:?} can reopen it");
+            };
             *writes -= 1;
             if *writes > 0 {
                 continue;
@@ -181,7 +183,20 @@ impl Directory {
     pub fn may_read(&mut self, touched: &Touched, now: Duration, lease: Duration) -> Option<u64> {
         // Without other readers, nothing else reopens hot slots.
         self.search(now);
-        (now < lease && !self.closed.meets(touched)).then_some(self.floor)
+        if now >= lease || self.closed.meets(touched) {
+            return None;
+        }
+        assert!(!self.is_written(touched), "no node may read a slot while a record that changes it is in flight");
+        Some(self.floor)
+    }
+
+    fn is_written(&self, touched: &Touched) -> bool {
+        let is_written = |busy: &Busy| matches!(busy, Busy::Written { .. });
+        self.writes_to_all > 0
+            || match touched {
+                Touched::Slots(slots) => slots.iter().filter_map(|slot| self.busy.get(slot)).any(is_written),
+                Touched::All => self.busy.values().any(is_written),
+            }
     }
 
     /// The number of a new session. The reader must ask for its first update only after it has given up all older
@@ -252,6 +267,7 @@ impl Directory {
         }
         let lease = if now < reader.slow_until { now } else { lease };
         let slots = reader.readable.tell(&self.closed);
+        assert!(self.writes_to_all == 0 || self.closed.covers(&Touched::All), "a write to all slots closes them all");
         reader.number += 1;
         reader.phase = Phase::Owes { since: now, closes: pending == Pending::Close };
         reader.ends = reader.ends.max(lease);

@@ -132,6 +132,7 @@ impl<T> ByScn<'_, T> {
                 rows.extend(scan.ahead.pop_front().map(|(_, row)| (shard, row)));
             }
         }
+        assert!(self.peek()?.is_none_or(|next| next > scn), "the rows of all shards come in the order of their SCNs");
         Ok(Some((scn, rows)))
     }
 }

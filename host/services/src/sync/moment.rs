@@ -87,6 +87,15 @@ impl<'a> CutReader<'a> {
             selection = self.select(&backlog, end, None);
         }
         let Selection { documents, moment } = selection?;
+        if let Some(moment) = moment {
+            let (taken, left) = backlog.entries.split_at(documents.len());
+            assert!(moment <= end, "an answer shows no moment after the cut");
+            assert!(
+                taken.last().is_none_or(|last| last.version.scn <= moment)
+                    && left.first().is_none_or(|next| next.version.scn > moment),
+                "an answer has whole SCNs: all up to its moment"
+            );
+        }
         let is_all = backlog.is_all && documents.len() == backlog.entries.len();
         let is_whole = moment.is_some()
             && !backlog.entries[..documents.len()].iter().any(|entry| entry.is_piece)

@@ -218,6 +218,11 @@ pub fn evaluate_push(
         notes.extend(part.notes);
     }
     let verdicts = verdicts.into_iter().map(|verdict| verdict.expect("each change was judged")).collect();
+    let follows = |known: &Watermark| match known.incarnation == push.incarnation {
+        true => known.mark == push.start(),
+        false => known.incarnation.number < push.incarnation.number,
+    };
+    assert!(known.is_none_or(follows), "a batch continues its watermark, so each change is judged once");
     let mut watermark = Watermark { judged_ms: context.now_ms, ..Watermark::after(known, push, end, verdicts) };
     notes.extend(consumptions(context, push, &watermark.verdicts));
     let mut reapplied = reapplied::spans(originals.iter().map(|(_, original)| original));

@@ -129,6 +129,7 @@ impl Outbox {
         let (document, row) = (DocumentDigest::of(place), keys::change::encode(entry));
         self.collections.insert(place.collection);
         self.take(document, pending.slot);
+        assert!(!self.is_pending(pending.slot), "a slot has the change of one document");
         self.add(document, pending, entry, row.len());
         self.stage_page(table, pending.slot.page());
         table.put(keys::change::ROWS.key(pending.slot), row);
@@ -345,6 +346,11 @@ impl Outbox {
         self.pages.get(&page).copied().unwrap_or_default()
     }
 
+    fn is_pending(&self, slot: OutboxSlot) -> bool {
+        let bits = self.bits(slot.page());
+        (bits.waiting | bits.accepted) & slot.bit() != 0
+    }
+
     fn add(&mut self, document: DocumentDigest, pending: PendingChange, entry: &OutboxEntry, row_bytes: usize) {
         let OutboxSlot { shard, position } = pending.slot;
         self.add_state(pending, entry.covered, row_bytes);
@@ -356,6 +362,7 @@ impl Outbox {
     /// Undoes [`Self::add`], and returns the size of the row.
     fn take(&mut self, document: DocumentDigest, slot: OutboxSlot) -> Option<usize> {
         let row_bytes = self.index.remove(&(document, slot.position))?.row_bytes as usize;
+        assert!(self.is_pending(slot), "the index names only pending changes");
         self.clear_state(slot, row_bytes);
         self.set_ties(slot, Ties::default());
         Some(row_bytes)
@@ -386,7 +393,9 @@ impl Outbox {
     fn clear_state(&mut self, slot: OutboxSlot, row_bytes: usize) {
         let PendingBits { waiting, accepted, covered } = self.pages.entry(slot.page()).or_default();
         if *waiting & slot.bit() != 0 {
-            *self.waiting_counts.entry(slot.shard).or_default() -= 1;
+            let count = self.waiting_counts.entry(slot.shard).or_default();
+            assert!(*count > 0 && self.waiting_bytes >= row_bytes, "the counts include each waiting change");
+            *count -= 1;
             self.waiting_bytes -= row_bytes;
             self.ended_waits += 1;
         }

@@ -1,9 +1,10 @@
-//! The restore of a collection undoes no transaction in part.
+//! The restore of a collection undoes no transaction in part, and brings all settings back.
 
 use serde_json::{Value, json};
-use skerry_tests::processes::{Cluster, http, metric};
+use skerry_tests::processes::{Cluster, http, http_client, metric, until};
 
 use super::requests::{BINARIES, create, read, write};
+use super::restore::restored;
 
 const ACCOUNTS: usize = 300;
 
@@ -106,7 +107,7 @@ fn the_next_run_gives_a_created_collection_its_schema_and_indexes() {
         let gauge = metric(&url, "skerry_restores_open") > 0.0;
         [gauge, cluster.cli(&["status"]).unwrap().contains("orders is being restored")]
     };
-    // The first run is interrupted before its fence, or after its first document.
+    // A run of 0.4.0 is interrupted before its fence, or after its first document.
     for has_written in [false, true] {
         cluster.cli(&["collection", "delete", "orders", "--yes"]).unwrap();
         create(&url, "orders", "strict");
@@ -143,4 +144,105 @@ fn only_its_home_restores_a_shared_collection() {
     munich.cli(&["replica", "retire", "berlin"]).unwrap();
     munich.cli(&restore).unwrap();
     assert_eq!(read(&mesh.url(1), "accounts", "0"), Some(json!({ "value": 100 })));
+}
+
+/// Gives `orders` every setting, and one order that its rule and its schema refuse. Returns the SCN of the last change.
+fn with_every_setting(cluster: &Cluster) -> String {
+    let url = cluster.url(0);
+    let cli = |arguments: &[&str]| cluster.cli(arguments).unwrap();
+    let options = json!({ "policy": "lww", "template": { "notes": "" }, "text": ["/notes"], "settle": true });
+    assert_eq!(http(&format!("{url}/v1/collections/orders"), "PUT", Some(&options)).unwrap().0, 201);
+    assert_eq!(write(&url, "PUT", "orders", "old", &json!({ "echo": 1 })), 201);
+    let rule = cluster.folder().join("rule.wasm");
+    std::fs::write(&rule, skerry_tests::RULE).unwrap();
+    cli(&["plugin", "deploy", "rule", rule.to_str().unwrap()]);
+    cli(&["collection", "set-rule", "orders", "rule"]);
+    cli(&["schema", "set", "orders", r#"{"required": ["total"]}"#]);
+    cli(&["collection", "set-expiry", "orders", "--field", "closed", "--after", "30d"]);
+    create(&url, "accounts", "counter");
+    add(&url, [(0, 1)]).1["scn"].as_str().unwrap().to_owned()
+}
+
+fn settings(url: &str) -> Option<Value> {
+    let (status, settings) = http(&format!("{url}/v1/collections/orders/settings"), "GET", None).ok()?;
+    (status == 200).then_some(settings)
+}
+
+#[track_caller]
+fn check_in_force(url: &str) {
+    assert_eq!(write(url, "PUT", "orders", "new", &json!({ "total": 1, "echo": 1 })), 422);
+    assert_eq!(write(url, "PUT", "orders", "new", &json!({})), 422);
+}
+
+#[test]
+fn a_deleted_collection_returns_with_every_setting() {
+    let cluster = Cluster::start(BINARIES, 3, 2);
+    let url = cluster.url(0);
+    let scn = with_every_setting(&cluster);
+    let before = settings(&url);
+    let archive = format!("file://{}", cluster.folder().join("archive").display());
+    cluster.cli(&["backup", "archive", &archive]).unwrap();
+    cluster.cli(&["restore-point", "create", "before"]).unwrap();
+    for source in [&["--at", &scn][..], &["--at", "before", "--from", &archive]] {
+        cluster.cli(&["collection", "delete", "orders", "--yes"]).unwrap();
+        let mut restore = std::process::Command::new(BINARIES.skerry);
+        restore.args(["restore", "--collection", "orders", "--url", &cluster.url(1)]).args(source);
+        let done = restore.output().unwrap();
+        let warning = String::from_utf8(done.stderr).unwrap();
+        assert!(
+            done.status.success() && warning.contains("the expiry of orders (30d after closed) is paused"),
+            "{warning}"
+        );
+        assert!(cluster.cli(&["collection", "show", "orders"]).unwrap().contains("30d after closed; paused"));
+        assert_eq!(read(&url, "orders", "old"), Some(json!({ "echo": 1, "notes": "" })));
+        assert_eq!(settings(&url), before);
+        check_in_force(&url);
+    }
+    let names = Vec::from_iter(before.as_ref().unwrap().as_object().unwrap().keys());
+    assert_eq!(names.len(), 5, "{names:?}");
+    let (_node, copy) = restored(&cluster, &archive, "before", &["--copy"]);
+    assert_eq!(Some(until("the restored node", || settings(&copy))), before);
+}
+
+#[test]
+fn only_the_writes_of_an_open_restore_pass_the_rule_and_the_schema() {
+    let mesh = skerry_tests::cities::Mesh::start(BINARIES, 2, 1);
+    let home = &mesh.cities[0];
+    let url = mesh.url(0);
+    let scn = with_every_setting(home);
+    let mut before = settings(&url).unwrap();
+    home.cli(&["collection", "delete", "orders", "--yes"]).unwrap();
+    let begin = format!("{url}/v1/collections/orders/settings?restore={:032}", 1);
+    assert_eq!(http(&begin, "PUT", Some(&before)).unwrap().0, 204);
+    assert_eq!(http(&begin, "PUT", Some(&json!({ "options": before["options"] }))).unwrap().0, 409);
+    check_in_force(&url);
+    let put_in_restore = |id: u8| {
+        let request = http_client().build().unwrap().put(format!("{url}/v1/collections/orders/documents/forced"));
+        let request = request.header("skerry-restore", format!("{id:032}")).header("content-type", "application/json");
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async { request.body(r#"{"echo": 1}"#).send().await }).unwrap().status().as_u16()
+    };
+    assert_eq!([put_in_restore(2), put_in_restore(1)], [422, 201]);
+
+    // The next run takes over.
+    home.cli(&["restore", "--collection", "orders", "--at", &scn]).unwrap();
+    assert_eq!(put_in_restore(1), 422);
+    assert_eq!(read(&url, "orders", "forced"), None);
+    until("the link", || read(&mesh.url(1), "orders", "old"));
+    // Only the home deletes expired documents.
+    before.as_object_mut().unwrap().remove("expiry");
+    until("the settings", || settings(&mesh.url(1)).filter(|linked| *linked == before));
+}
+
+#[test]
+fn a_restore_names_the_old_settings_that_an_existing_collection_lacks() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    let url = cluster.url(0);
+    let scn = with_every_setting(&cluster);
+    cluster.cli(&["collection", "remove-rule", "orders"]).unwrap();
+    cluster.cli(&["schema", "remove", "orders"]).unwrap();
+    let restore = ["restore", "--collection", "orders", "--at", &scn, "--url", &url];
+    let warning = std::process::Command::new(BINARIES.skerry).args(restore).output().unwrap().stderr;
+    let warning = String::from_utf8(warning).unwrap();
+    assert!(warning.contains("lacks these old ones: schema, write rule\n"), "{warning}");
 }

@@ -95,6 +95,8 @@ PUT    /v1/attachments/store                            admin
 GET    /v1/attachments/verification                     admin
 GET    /v1/erasures                                     admin
 GET    /v1/restores                                     any
+GET    /v1/collections/items/settings                   read:items
+PUT    /v1/collections/items/settings                   admin
 GET    /v1/collections/items/restore                    any
 PUT    /v1/collections/items/restore                    write:items
 DELETE /v1/collections/items/restore                    write:items
@@ -202,6 +204,7 @@ fn check_rights(guarded: &Guarded, (url, own): (&str, &'static str), rights: &st
                     | "/v1/collections/items/schema"
                     | "/v1/collections/items/rule"
                     | "/v1/collections/items/expiry"
+                    | "/v1/collections/items/settings"
                     | "/v1/collections/items/documents/ab/attachments/x"
             ) | ("POST", "/v1/collections/items/documents")
         );

@@ -23,6 +23,7 @@ use skerry_model::request::Moment;
 use super::collections::{self, ShowParameters, checked_options, spec_of};
 use super::{Services, restores};
 use crate::documents::requests::NOW;
+use crate::shard::catalog::expiry::Expiry;
 use crate::shard::catalog::settings::CollectionSettings;
 
 const BODY_BYTES_MAX: usize = collections::BODY_BYTES_MAX + SCHEMA_BODY_BYTES_MAX;
@@ -74,6 +75,10 @@ async fn restore(
 ) -> Result<StatusCode, ProblemResponse> {
     let id = restore.parse()?;
     let settings = checked(&services, settings).await?;
+    if services.node.newest_catalog().await?.settings(&name).is_some_and(|present| !only_adds(&present, &settings)) {
+        let detail = format!("collection {name} already exists with other settings, and a restore replaces none");
+        return Err(Problem::new(ProblemKind::CollectionExists, detail).into());
+    }
     services.transactions.begin_restore(&name, settings.restoration(&name, id)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -89,4 +94,13 @@ async fn checked(services: &Services, settings: Settings) -> Result<CollectionSe
     services.documents.check_schema(schema.as_ref()).await?;
     let expiry = expiry.map(|rule| services.lifecycle().checked_expiry(rule)).transpose()?;
     Ok(CollectionSettings { options, schema, indexes, rule, expiry })
+}
+
+/// Whether a collection keeps all its settings. The catalog itself refuses other options and indexes, and drops no index.
+fn only_adds(present: &CollectionSettings, new: &CollectionSettings) -> bool {
+    let CollectionSettings { schema, rule, expiry, options: _, indexes: _ } = present;
+    let meaning = |expiry: &Expiry| (expiry.field.clone(), expiry.after_seconds);
+    (schema.is_none() || *schema == new.schema)
+        && (rule.is_none() || *rule == new.rule)
+        && (expiry.is_none() || expiry.as_ref().map(meaning) == new.expiry.as_ref().map(meaning))
 }

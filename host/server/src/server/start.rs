@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use crate::telemetry::maintenance::MaintenanceMetrics;
 use openraft::async_runtime::WatchReceiver as _;
 use skerry_api::access::Access;
 use skerry_api::guard::Allowed;
@@ -63,6 +62,7 @@ use crate::server::limits::{CACHE_CONNECTIONS_SHARE, CLUSTER_SIZES, JOIN_PAUSE, 
 use crate::shard::format::Format;
 use crate::shard::live::LiveDocuments;
 use crate::shard::raft::NodeAddress;
+use crate::telemetry::maintenance::MaintenanceMetrics;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::transactions::TransactionMetrics;
 

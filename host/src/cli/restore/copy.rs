@@ -25,7 +25,7 @@ const POLL: Duration = Duration::from_millis(50);
 pub(in crate::cli) enum Error {
     #[error("cannot write temporary data to {}: {source}", path.display())]
     Scratch { path: PathBuf, source: std::io::Error },
-    #[error("interrupted: the temporary data is deleted")]
+    #[error("interrupted: the temporary data is deleted. If a restore had begun, `skerry status` names its collection")]
     Interrupted,
     #[error("cannot wait for SIGINT and SIGTERM: {0}")]
     Signals(#[source] std::io::Error),

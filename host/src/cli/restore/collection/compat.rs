@@ -1,12 +1,11 @@
 //! Restores the settings of a collection in a cluster before format 17. Such a cluster cannot exempt a restore from the schema and the
 //! rule, so they come after the documents. The id of the restore tells the next run that they are still missing.
 
-use skerry_api::client::Client;
+use skerry_api::client::{self, Client};
 use skerry_api::settings::Settings;
-use skerry_model::problem::ProblemKind;
 use skerry_model::{CollectionName, Nonce};
 
-use super::{Error, has_kind};
+use super::Error;
 use crate::shard::format::Format;
 
 /// The first bytes of such an id.
@@ -22,12 +21,8 @@ pub(super) fn needing_settings(id: Nonce) -> Nonce {
     Nonce::from_bytes(bytes)
 }
 
-pub(super) async fn is_older(client: &Client) -> Result<bool, Error> {
-    let format = match client.cluster().await {
-        // Without the right admin, only a preview gets further.
-        Err(error) if has_kind(&error, ProblemKind::NotAllowed) => return Ok(false),
-        cluster => cluster?.format,
-    };
+pub(super) async fn is_older(client: &Client) -> Result<bool, client::Error> {
+    let format = client.cluster().await?.format;
     Ok(serde_json::from_str::<Format>(&format).is_ok_and(|format| format < Format::CUSTODY))
 }
 

@@ -23,6 +23,7 @@ use skerry_api::client::{self, Client};
 use skerry_model::env::Random;
 use skerry_model::policy::Policy;
 use skerry_model::problem::ProblemKind;
+use skerry_model::request::Address;
 use skerry_model::{CollectionName, document};
 
 pub use self::past::Past;
@@ -49,6 +50,10 @@ pub enum Error {
          collection with another policy"
     )]
     NoVersion { name: CollectionName, policy: Policy },
+    #[error("nothing was restored, because creating {name} with its old settings needs the right admin")]
+    NeedsAdmin { name: CollectionName },
+    #[error("document {at}: {reason}")]
+    Unwritten { at: Address, reason: Box<Error> },
     #[error("collection {name} had the inbox, which {other} has now: restore it with --into a new collection")]
     Inbox { name: CollectionName, other: CollectionName },
     #[error(
@@ -58,8 +63,7 @@ pub enum Error {
     Invalid { name: CollectionName, documents: String, first: String },
     #[error(
         "{reason}. The restore may be done in part, and keep transactions out: run this command again, or keep the \
-         documents as they are with skerry restore --collection {names} --abandon. If a write rule has refused a document, \
-         restore as an administrator"
+         documents as they are with skerry restore --collection {names} --abandon"
     )]
     Unfinished { names: String, reason: Box<Error> },
     #[error("cannot write the output: {0}")]
@@ -100,7 +104,7 @@ pub async fn restore(surroundings: Surroundings<'_>, wanted: &Wanted, past: Past
     let Surroundings { client, output, .. } = surroundings;
     let (mut targets, into, is_preview) = (Vec::new(), wanted.into.as_ref(), wanted.is_preview);
     for name in &wanted.names {
-        targets.push(patiently("checking", Target::examine(surroundings, &past, name, into)).await?);
+        targets.push(patiently("checking", Target::examine(surroundings, &past, name, wanted)).await?);
     }
     let reports = if is_preview {
         patiently("comparing", restore_all(&targets, true)).await?
@@ -116,8 +120,9 @@ pub async fn restore(surroundings: Surroundings<'_>, wanted: &Wanted, past: Past
         |all: skerry_api::bodies::Collections| all.collections.iter().any(|it| !wanted.names.contains(&it.name));
     if undoes && client.collections().await.is_ok_and(has_others) {
         output.warn(&format!(
-            "only {} goes back: if transactions have written other collections too, name them all in one restore",
-            listed(&wanted.names)
+            "only {} {} back: if transactions have written other collections too, name them all in one restore",
+            listed(&wanted.names),
+            if wanted.names.len() == 1 { "goes" } else { "go" }
         ));
     }
     for (Target { name: collection, .. }, report) in targets.iter().zip(&reports) {

@@ -4,6 +4,7 @@ use futures::stream::{self, StreamExt as _};
 use serde_json::Map;
 use skerry_api::cli::Output;
 use skerry_api::client::Client;
+use skerry_api::lifecycle::ExpiryStatus;
 use skerry_api::settings::Settings;
 use skerry_model::document::View;
 use skerry_model::policy::{Policy, World};
@@ -16,7 +17,7 @@ use super::differences::{Difference, Differences};
 use super::past::Past;
 use super::report::{Documents, Report};
 use super::writer::Writer;
-use super::{Error, Surroundings, compat, has_kind};
+use super::{Error, Surroundings, Wanted, compat, has_kind};
 use crate::cli::expiry;
 
 pub(super) struct Target<'a> {
@@ -55,8 +56,9 @@ impl<'a> Target<'a> {
         Surroundings { client, output, random }: Surroundings<'a>,
         past: &'a Past<'a>,
         name: &'a CollectionName,
-        into: Option<&'a CollectionName>,
+        wanted: &'a Wanted,
     ) -> Result<Self, Error> {
+        let into = wanted.into.as_ref();
         let written = into.unwrap_or(name);
         let mut old = past.settings(name).await?;
         // A cluster has only one inbox.
@@ -89,16 +91,43 @@ impl<'a> Target<'a> {
         let has_passed = target.was_open && target.settings.schema == old.schema;
         target.check_documents(gets_settings || has_passed).await?;
         if gets_settings {
-            let is_older = compat::is_older(client).await?;
-            target.setup = if is_older { Setup::OneByOne(compat::needing_settings(id)) } else { Setup::AtOnce(id) };
-            target.settings = Settings { options: target.settings.options, ..old };
+            target.setup = match compat::is_older(client).await {
+                Ok(true) => Setup::OneByOne(compat::needing_settings(id)),
+                Ok(false) => Setup::AtOnce(id),
+                Err(error) if !has_kind(&error, ProblemKind::NotAllowed) => return Err(error.into()),
+                Err(_) if wanted.is_preview => Setup::AtOnce(id),
+                Err(_) => return Err(Error::NeedsAdmin { name: written.clone() }),
+            };
+            target.settings = Settings { options: target.settings.options, ..old.clone() };
         }
+        target.warn_about_settings(&old);
         target.fence = match target.setup {
             Setup::AtOnce(id) | Setup::OneByOne(id) => Some(id),
             // A restore into another collection undoes no transaction.
             Setup::Keep => (into.is_none() || target.was_open).then_some(id),
         };
         Ok(target)
+    }
+
+    fn warn_about_settings(&self, old: &Settings) {
+        let name = self.written;
+        let Settings { schema, indexes, rule, expiry, options: _ } = &self.settings;
+        let lacking = [
+            ("schema", old.schema.is_some() && schema.is_none()),
+            ("indexes", !old.indexes.is_empty() && indexes.is_empty()),
+            ("write rule", old.rule.is_some() && rule.is_none()),
+            ("expiry", old.expiry.is_some() && expiry.is_none()),
+        ];
+        let lacking = Vec::from_iter(lacking.into_iter().filter(|(_, lacks)| *lacks).map(|(setting, _)| setting));
+        if !lacking.is_empty() && !self.only_missing {
+            let lacking = lacking.join(", ");
+            self.output.warn(&format!("{name} keeps its present settings, and lacks these old ones: {lacking}"));
+        }
+        if let Setup::OneByOne(_) = self.setup {
+            self.output.warn(&format!(
+                "not all nodes are upgraded, so {name} returns without an expiry, and takes any write until its documents are back"
+            ));
+        }
     }
 
     /// Checks that the documents can get their old values. Returns the plugin that must be deployed first.
@@ -252,14 +281,15 @@ impl<'a> Target<'a> {
         // An interrupted run may have set it.
         let is_restored = self.setup != Setup::Keep || self.was_open;
         if let Some(rule) = self.settings.expiry.as_ref().filter(|_| is_restored) {
-            let status = self.client.expiry(name).await.unwrap_or_default();
-            if status.expiry.is_none() || status.paused.is_some() {
-                self.output.warn(&format!(
-                    "the expiry of {name} ({}) does not run, because it could delete the restored documents at once: check \
-                     them, and then set it again with skerry collection set-expiry",
-                    expiry::describe(rule)
-                ));
-            }
+            let described = expiry::describe(rule);
+            let state = match self.client.expiry(name).await {
+                Ok(ExpiryStatus { expiry: Some(_), paused: None }) => return Ok(()),
+                Ok(ExpiryStatus { expiry: None, .. }) => "was not restored",
+                Ok(_) | Err(_) => "is paused, because it could delete the restored documents at once",
+            };
+            self.output.warn(&format!(
+                "the expiry of {name} ({described}) {state}: check the documents, and then run skerry collection set-expiry"
+            ));
         }
         Ok(())
     }

@@ -42,7 +42,13 @@ impl Writer<'_> {
                 Difference::Added(_) if self.only_missing => {}
                 Difference::Changed { .. } if self.only_missing => report.note(difference, Undone::LeftAlone),
                 _ if self.is_preview => report.note(difference, Undone::AsCompared),
-                _ => in_flight.push(async { self.undo(&difference).await.map(|undone| (difference, undone)) }),
+                _ => in_flight.push(async {
+                    let at = Address { collection: self.target.clone(), key: difference.key().clone() };
+                    match self.undo(&at, &difference).await {
+                        Ok(undone) => Ok((difference, undone)),
+                        Err(reason) => Err(Error::Unwritten { at, reason: Box::new(reason) }),
+                    }
+                }),
             }
             if in_flight.len() >= IN_FLIGHT_MAX {
                 let (difference, undone) = in_flight.next().await.expect("a request is in flight")?;
@@ -56,13 +62,12 @@ impl Writer<'_> {
     }
 
     /// Gives a document its old value.
-    async fn undo(&self, difference: &Difference) -> Result<Undone, Error> {
+    async fn undo(&self, at: &Address, difference: &Difference) -> Result<Undone, Error> {
         let (old, new) = match difference {
             Difference::Changed { old, new } => (Some(old), Some(new)),
             Difference::Missing(old) => (Some(old), None),
             Difference::Added(new) => (None, Some(new)),
         };
-        let at = Address { collection: self.target.clone(), key: difference.key().clone() };
         let missing = || Conditions { if_match: None, if_none_match: Some(Match::Any) };
         let conditions = new.map_or_else(missing, |new| unchanged(new.etag.clone()));
         let old = match (old, &self.policy) {
@@ -74,27 +79,27 @@ impl Writer<'_> {
             let (Past { client, moment }, from) =
                 (self.source.0, Address { collection: self.source.1.clone(), ..at.clone() });
             Box::pin(copy_files(
-                (self.client, &at),
+                (self.client, at),
                 old.bytes(),
                 (client, &from, moment.as_ref().map(|moment| &*moment.0)),
                 self.output,
             ))
             .await?;
         }
-        match self.write(&at, old, new.map(|new| &new.view), conditions).await {
+        match self.write(at, old, new.map(|new| &new.view), conditions).await {
             Err(Error::Client(error)) if has_kind(&error, ProblemKind::PreconditionFailed) => {}
             written => return written.map(|()| Undone::AsCompared),
         }
         if self.only_missing {
             return Ok(Undone::LeftAlone);
         }
-        let new = match self.client.get(&at, Consistency::Linearizable).await {
+        let new = match self.client.get(at, Consistency::Linearizable).await {
             Err(error) if has_kind(&error, ProblemKind::DocumentNotFound) => None,
             read => Some(read?.view),
         };
         if old != new.as_ref() {
             // Without a condition, which a busy document could fail for ever.
-            self.write(&at, old, new.as_ref(), Conditions::default()).await?;
+            self.write(at, old, new.as_ref(), Conditions::default()).await?;
         }
         Ok(Undone::Overwritten)
     }

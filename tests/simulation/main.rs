@@ -6,6 +6,8 @@ mod archive;
 #[cfg(test)]
 mod batches;
 #[cfg(test)]
+mod copies;
+#[cfg(test)]
 #[cfg(debug_assertions)]
 mod crews;
 #[cfg(test)]

@@ -71,7 +71,7 @@ pub const INQUIRED_MAX: usize = 256;
 /// Questions about documents of which the feed tells the edge nothing more.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Inquiry {
-    /// The edge has stranded changes to these documents, and asks whether they are erased.
+    /// The edge has only copies of these documents, such as stranded changes, and asks whether they are erased.
     #[serde(deserialize_with = "bounded::list::<INQUIRED_MAX, _, _>")]
     pub stranded: Vec<Address>,
     /// The edge has dropped the histories up to these deletes, and needs them again.

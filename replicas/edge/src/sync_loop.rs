@@ -244,7 +244,7 @@ impl SyncLoop {
         Ok(())
     }
 
-    /// Reports stranded work when it changes, and now and then while there is any.
+    /// Reports stranded work when it changes, and now and then. Each report also asks for erasures that no feed would bring.
     async fn report(&self) -> Result<std::convert::Infallible, Error> {
         let mut counts = self.exchange.owner.counts();
         loop {
@@ -255,7 +255,7 @@ impl SyncLoop {
             tokio::select! {
                 biased;
                 _ = counts.wait_for(|counts| counts.stranded != stranded) => {}
-                () = sleep(pause), if stranded > 0 || listed > 0 => {}
+                () = sleep(if stranded > 0 || listed > 0 { pause } else { limits::REPORT_PAUSE_MAX }) => {}
             }
             // A transaction, or a batch, strands many changes in a short time.
             sleep(limits::REPORT_DELAY).await;

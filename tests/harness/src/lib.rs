@@ -24,3 +24,10 @@ pub mod watching;
 pub const ASKING_RESOLVER: &[u8] = include_bytes!("../../resolver/test-resolver.wasm");
 /// The component of the write rule in `tests/rule`.
 pub const RULE: &[u8] = include_bytes!("../../rule/test-rule.wasm");
+
+/// Whether a key or a row has a text: plain, or as in an index entry, where each byte is one higher.
+#[must_use]
+pub fn shows_text(bytes: &[u8], text: &str) -> bool {
+    let indexed = Vec::from_iter(text.bytes().map(|byte| byte + 1));
+    [text.as_bytes(), &indexed].iter().any(|form| memchr::memmem::find(bytes, form).is_some())
+}

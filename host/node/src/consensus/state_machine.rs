@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use crate::shard::log_effect::{CredentialChange, LogEffect, LogRecord, Purpose};
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
@@ -27,6 +26,7 @@ use crate::shard::intents::Intents;
 use crate::shard::keys::landmark::{self, Landmark};
 use crate::shard::keys::{self, catalog, header};
 use crate::shard::live::LiveDocuments;
+use crate::shard::log_effect::{CredentialChange, LogEffect, LogRecord, Purpose};
 use crate::shard::raft::{Command, LogId, Membership, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::shard::record::{self, Applied, Documents, Effect};
 use crate::shard::transaction::ShardChange;

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 
-use crate::shard::log_effect::CredentialChange;
 use serde::Serialize;
 use skerry_channel::token::TokenId;
 use skerry_model::{Origin, Secret, TokenName};
@@ -14,6 +13,7 @@ use super::Error;
 use crate::shard::keys::edge::{self, StoredEdge};
 use crate::shard::keys::issuers::{self, Issuers};
 use crate::shard::keys::token::{self, StoredToken};
+use crate::shard::log_effect::CredentialChange;
 use crate::shard::record::{Effect, TokenUse};
 
 /// The tokens, edges and issuers of shard 0. Other shards have none.

@@ -107,7 +107,7 @@ impl Node {
     pub(super) async fn propose_effect(&self, shard: &Shard, effect: LogEffect) -> Result<Proposed, Refused> {
         let traits = effect.traits();
         if shard.state.catalog().format < traits.since {
-            self.await_format(traits.since, "such changes").await?;
+            self.await_format(traits.since, &format!("the features of format {}", traits.since)).await?;
         }
         if traits.on_low_disk == Admission::Refuse {
             self.check_disk(shard)?;

@@ -6,29 +6,29 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::node::maintenance::{Duty, Job, RunsOn, Schedule, Step};
-use crate::node::refused::Refused;
-use crate::shard::catalog::attachments::FileStore;
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use skerry_api::attachments::Answer;
 use skerry_channel::authority::Scope;
 use skerry_model::attachment::Attachment;
-use skerry_model::problem::ProblemKind;
+use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
 use skerry_model::{DocumentKey, Scn, VersionId};
-use skerry_store::Direction;
+use skerry_store::{Direction, KeyRange};
 
 use super::limits::{COLLECTION_PAUSE_MAX, COLLECTIONS_PER_LISTING, FILES_STEP, POLL, UPLOAD_TIME_MAX};
 use super::naming::{FileUser, NEWEST, was_named};
 use super::objects::Objects;
 use super::{AttachmentService, files_in, read_rows};
 use crate::node::Shard;
+use crate::node::maintenance::{Duty, Job, Step};
+use crate::node::refused::Refused;
 use crate::node::steps::known;
+use crate::shard::catalog::attachments::FileStore;
 use crate::shard::keys::attachment::{self, FileChange, FileState, StoredFile, Upload};
 use crate::shard::keys::erasure;
-use crate::shard::read;
 use crate::shard::transaction::earlier;
+use crate::shard::{DocumentId, read};
 
 /// What one pass over the files of a shard knows.
 struct Pass {
@@ -37,25 +37,46 @@ struct Pass {
     needless_before: Scn,
     /// The same in a shared collection, where time counts only as far as the writes of all linked clusters have arrived.
     shared_needless_before: Scn,
-    /// The names in the documents that linked clusters could not merge.
-    stranded: BTreeSet<(DocumentKey, Attachment)>,
+    named_in_copies: BTreeSet<(DocumentKey, Attachment)>,
+    began: Scn,
+    /// The rows that are left to review.
+    rest: KeyRange,
+    /// The uploads of the reviewed rows.
+    uploads: Vec<u64>,
+    /// The first file that could not be reviewed. It does not stop the pass.
+    failure: Option<Problem>,
 }
 
 struct UnusedFiles {
     service: AttachmentService,
     shard: Arc<Shard>,
-    passes: u64,
+    pass: Option<Pass>,
+    ended_passes: u64,
 }
 
 impl Job for UnusedFiles {
     fn step(&mut self) -> BoxFuture<'_, Result<Step, Refused>> {
         Box::pin(async move {
-            if self.shard.state.catalog().file_store().is_some() {
-                let lists_store = self.passes.is_multiple_of(COLLECTIONS_PER_LISTING);
-                self.passes += 1;
-                self.service.collect(&self.shard, lists_store).await?;
+            let service = &self.service;
+            let shard = &self.shard;
+            if shard.state.catalog().file_store().is_none() {
+                return Ok(Step::Done);
             }
-            Ok(Step::Done)
+            let mut pass = match self.pass.take() {
+                Some(pass) => pass,
+                None => service.begin_pass(shard).await?,
+            };
+            if service.review_next(shard, &mut pass).await? {
+                self.pass = Some(pass);
+                return Ok(Step::More);
+            }
+            let lists_store = self.ended_passes.is_multiple_of(COLLECTIONS_PER_LISTING);
+            self.ended_passes += 1;
+            if lists_store {
+                pass.uploads.sort_unstable();
+                service.delete_orphans(&pass).await?;
+            }
+            pass.failure.map_or(Ok(Step::Done), |problem| Err(problem.into()))
         })
     }
 }
@@ -92,71 +113,59 @@ impl AttachmentService {
 
     pub(super) fn delete_unused_files(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
         let pause = self.documents.retention.history.clamp(POLL, COLLECTION_PAUSE_MAX);
-        let schedule = Schedule { duty: Duty::DeleteUnusedFiles, runs_on: RunsOn::Leader(Arc::clone(shard)), pause };
         let service = self.clone();
-        let shard = Arc::clone(shard);
-        self.node.maintain(schedule, move || UnusedFiles {
-            service: service.clone(),
-            shard: Arc::clone(&shard),
-            passes: 0,
-        })
+        let new_job = move |shard| UnusedFiles { service: service.clone(), shard, pass: None, ended_passes: 0 };
+        self.node.maintain_shard(Duty::DeleteUnusedFiles, shard, pause, new_job)
     }
 
-    async fn collect(&self, shard: &Shard, lists_store: bool) -> Answer<()> {
-        let (retention, now) = (self.documents.retention, Scn::at_millis(self.node.clock().now_ms()));
+    async fn begin_pass(&self, shard: &Shard) -> Answer<Pass> {
+        let retention = self.documents.retention;
+        let now = Scn::at_millis(self.node.clock().now_ms());
         let window = retention.history.saturating_add(retention.read).saturating_add(retention.rejoin_window);
         let mut needless_before = earlier(now, window);
         if self.archive.url().await?.is_some() {
             needless_before = needless_before.min(self.archive.oldest_backup().await?.unwrap_or(Scn::ZERO));
         }
         let arrived = Scn::at_millis(self.links.read_up_to_ms()?.min(now.millis()));
-        let pass = Pass {
+        Ok(Pass {
             objects: self.objects(shard.id).await?,
             needless_before,
             shared_needless_before: needless_before.min(earlier(arrived, window)),
-            stranded: self.stranded_names().await?,
-        };
-        self.node.read_index(shard).await?;
-        let mut files = files_in(shard, attachment::all());
-        let mut uploads = Vec::new();
-        let mut outcome = Ok(());
-        while let Some(file) = files.try_next().await? {
-            uploads.push(file.upload.random);
+            named_in_copies: self.names_in_copies().await?,
+            began: now,
+            rest: attachment::all(),
+            uploads: Vec::new(),
+            failure: None,
+        })
+    }
+
+    /// Reviews the next files of a pass. Returns `false` if none were left.
+    async fn review_next(&self, shard: &Shard, pass: &mut Pass) -> Answer<bool> {
+        let range = pass.rest.clone();
+        let files = read_rows(shard, move |rows| attachment::first(rows, &range, FILES_STEP)).await?;
+        let Some(last) = files.last() else { return Ok(false) };
+        pass.rest = pass.rest.clone().behind(last.key(), Direction::Forward);
+        for file in files {
+            pass.uploads.push(file.upload.random);
             let key = file.document.1.clone();
-            match self.review(shard, &pass, file).await {
+            match self.review(shard, pass, file).await {
                 Err(problem) if problem.kind != ProblemKind::Unavailable => {
                     tracing::warn!(%key, %problem, "an attachment may be unused");
-                    outcome = outcome.and(Err(problem));
+                    pass.failure.get_or_insert(problem);
                 }
                 reviewed => reviewed?,
             }
         }
-        uploads.sort_unstable();
-        if lists_store {
-            self.delete_orphans(&pass, &uploads, now).await?;
-        }
-        outcome
-    }
-
-    async fn stranded_names(&self) -> Answer<BTreeSet<(DocumentKey, Attachment)>> {
-        let (mut names, mut after) = (BTreeSet::new(), None);
-        loop {
-            let page = self.links.stranded(after, FILES_STEP).await?;
-            let Some((last, _)) = page.last() else { return Ok(names) };
-            after = Some(*last);
-            for (_, document) in &page {
-                let named = document.content.iter().flat_map(|view| Attachment::named_in(view.bytes()));
-                names.extend(named.map(|name| (document.at.key.clone(), name)));
-            }
-        }
+        Ok(true)
     }
 
     async fn review(&self, shard: &Shard, pass: &Pass, file: StoredFile) -> Answer<()> {
         let Some(file) = self.unless_erased(shard, &pass.objects, file).await? else { return Ok(()) };
-        let (id, name, head) = (&file.document, file.name, head_of(shard, &file).await?);
-        let is_named =
-            pass.stranded.contains(&(id.1.clone(), name)) || self.is_named(shard, FileUser::Core, id, name).await?;
-        let shared = shared_address(shard, &file);
+        let StoredFile { document: ref id, name, .. } = file;
+        let head = head_of(shard, &file).await?;
+        let is_named = pass.named_in_copies.contains(&(id.1.clone(), name))
+            || self.is_in_document(shard, FileUser::Core, id, name).await?;
+        let shared = shared_address(shard, id);
         let needless_before = if shared.is_some() { pass.shared_needless_before } else { pass.needless_before };
         let from_now = FileState::Unnamed { since: self.node.next_scn(shard), head };
         let state = match file.state {
@@ -171,10 +180,13 @@ impl AttachmentService {
                 let unseen = (checked.unwrap_or(VersionId::ZERO), NEWEST);
                 if head > checked && was_named(shard, Scope::Core, id, name, unseen).await? != Some(false) {
                     from_now
-                } else if since < needless_before {
-                    return self.delete(shard, &pass.objects, file, head).await;
-                } else {
+                } else if since >= needless_before {
                     FileState::Unnamed { since, head }
+                } else if self.is_named(shard, FileUser::Core, id, name).await? {
+                    // Work was listed during the pass.
+                    FileState::InUse
+                } else {
+                    return self.delete(shard, &pass.objects, file, head).await;
                 }
             }
             FileState::InUse | FileState::Deleting => from_now,
@@ -224,15 +236,10 @@ impl AttachmentService {
     }
 
     /// Deletes the uploads without a row: those of killed requests, and those that a restore has left behind.
-    async fn delete_orphans(
-        &self,
-        Pass { objects, needless_before, .. }: &Pass,
-        with_rows: &[u64],
-        now: Scn,
-    ) -> Answer<()> {
+    async fn delete_orphans(&self, Pass { objects, needless_before, began, uploads, .. }: &Pass) -> Answer<()> {
         let resumed_ms = objects.setting.owner.1;
         let is_needless = |upload: &Upload| match upload.timeline == self.node.timeline() {
-            true => upload.began_ms < earlier(now, 2 * UPLOAD_TIME_MAX).min(*needless_before).millis(),
+            true => upload.began_ms < earlier(*began, 2 * UPLOAD_TIME_MAX).min(*needless_before).millis(),
             // The archive may have moments of that timeline up to the restore.
             false => {
                 self.may_delete(objects, upload)
@@ -242,7 +249,7 @@ impl AttachmentService {
         };
         for bucket in objects.buckets().await? {
             for upload in objects.uploads_in(&bucket).await? {
-                if with_rows.binary_search(&upload.random).is_err() && is_needless(&upload) {
+                if uploads.binary_search(&upload.random).is_err() && is_needless(&upload) {
                     objects.delete(&upload).await?;
                 }
             }
@@ -251,16 +258,9 @@ impl AttachmentService {
     }
 
     pub(super) fn delete_erased_files(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
-        let schedule =
-            Schedule { duty: Duty::DeleteErasedFiles, runs_on: RunsOn::Leader(Arc::clone(shard)), pause: POLL };
         let service = self.clone();
-        let shard = Arc::clone(shard);
-        self.node.maintain(schedule, move || ErasedFiles {
-            service: service.clone(),
-            shard: Arc::clone(&shard),
-            store: None,
-            after: VersionId::ZERO,
-        })
+        let new_job = move |shard| ErasedFiles { service: service.clone(), shard, store: None, after: VersionId::ZERO };
+        self.node.maintain_shard(Duty::DeleteErasedFiles, shard, POLL, new_job)
     }
 
     /// Deletes the files of the first erasure after a version. Returns the version of that erasure, if there is one.
@@ -296,8 +296,8 @@ impl AttachmentService {
     }
 }
 
-/// The document of a file, if its collection is shared.
-fn shared_address(shard: &Shard, StoredFile { document: (id, key), .. }: &StoredFile) -> Option<Address> {
+/// The address of a document, if its collection is shared.
+pub(super) fn shared_address(shard: &Shard, (id, key): &DocumentId) -> Option<Address> {
     let catalog = shard.state.catalog();
     let (name, _) = catalog.collection_by_id(*id).filter(|(_, known)| known.shared().is_some())?;
     Some(Address { collection: name.clone(), key: key.clone() })

@@ -9,11 +9,11 @@ use skerry_api::attachments::{
     Answer, FileCall, FileCursor, FileEnd, FileId, FileReply, FileRequest, LinkedCall, Naming, copy,
 };
 use skerry_model::problem::ProblemKind;
-use skerry_model::request::Address;
 use skerry_model::{ClusterId, Scn, cbor};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::collect::shared_address;
 use super::limits::{FILES_STEP, LINK_RETRY_PAUSE, POLL};
 use super::naming::FileUser;
 use super::{AttachmentService, read_rows};
@@ -64,14 +64,10 @@ impl AttachmentService {
             self.node.be_in_touch().await?;
             for (shard, after) in self.node.shards().iter().zip(&mut cursor.after) {
                 let (position, most) = (*after, FILES_STEP - files.len());
-                for (scn, (collection, key), name) in
+                for (scn, document, name) in
                     read_rows(shard, move |rows| attachment::feed(rows, position, most)).await?
                 {
-                    if let Some((collection, _)) =
-                        shard.state.catalog().collection_by_id(collection).filter(|(_, it)| it.shared().is_some())
-                    {
-                        files.push(FileId { at: Address { collection: collection.clone(), key }, name });
-                    }
+                    files.extend(shared_address(shard, &document).map(|at| FileId { at, name }));
                     *after = scn;
                 }
             }

@@ -1,9 +1,9 @@
 //! Finds what names a file: its document, an open conflict, listed work, or an earlier version. Only the names within a
 //! scope count.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::documents::refused::catch_up_with_work;
 use skerry_api::access::Principal;
 use skerry_api::attachments::{Answer, FileId};
 use skerry_channel::authority::Scope;
@@ -11,13 +11,15 @@ use skerry_channel::rights::Rights;
 use skerry_model::attachment::Attachment;
 use skerry_model::problem::ProblemKind;
 use skerry_model::request::{Address, Consistency};
-use skerry_model::{Scn, VersionId};
+use skerry_model::{DocumentKey, Scn, VersionId};
 
 use super::limits::{SEARCHED_BYTES_MAX, SEARCHED_VERSIONS_MAX};
 use super::{AttachmentService, read_rows};
+use crate::documents::refused::catch_up_with_work;
 use crate::evaluate::{may_read, may_read_newest};
 use crate::node::Shard;
 use crate::shard::keys::attachment::StoredFile;
+use crate::shard::keys::copies::{self, Content, CopyKind, CopyPage};
 use crate::shard::keys::{erasure, refused};
 use crate::shard::{DocumentId, read};
 
@@ -50,7 +52,24 @@ impl AttachmentService {
         id: &DocumentId,
         name: Attachment,
     ) -> Answer<bool> {
-        let (catalog, document) = (shard.state.catalog(), id.clone());
+        if self.is_in_document(shard, reader, id, name).await? {
+            return Ok(true);
+        }
+        let collection = shard.state.catalog().collection_by_id(id.0).map(|(collection, _)| collection.clone());
+        let Some(collection) = collection else { return Ok(false) };
+        self.is_in_listed_work(reader, FileId { at: Address { collection, key: id.1.clone() }, name }).await
+    }
+
+    /// Whether the newest version or an open conflict names a file.
+    pub(super) async fn is_in_document(
+        &self,
+        shard: &Shard,
+        reader: FileUser<'_>,
+        id: &DocumentId,
+        name: Attachment,
+    ) -> Answer<bool> {
+        let catalog = shard.state.catalog();
+        let document = id.clone();
         let Some((collection, _)) = catalog.collection_by_id(id.0) else { return Ok(false) };
         let at = Address { collection: collection.clone(), key: id.1.clone() };
         let scope = reader.scope();
@@ -62,7 +81,7 @@ impl AttachmentService {
                 return Ok(true);
             }
             if head.conflicts > 0 {
-                match Box::pin(self.documents.conflicts_within(&scope, at.clone(), Consistency::Local)).await {
+                match Box::pin(self.documents.conflicts_within(&scope, at, Consistency::Local)).await {
                     Ok(report) if name.is_in(&serde_json::to_vec(&report).expect("a report is JSON")) => {
                         return Ok(true);
                     }
@@ -71,7 +90,26 @@ impl AttachmentService {
                 }
             }
         }
-        self.is_in_listed_work(reader, FileId { at, name }).await
+        Ok(false)
+    }
+
+    /// The names in all detached copies that keep their files, each with the key of its document. A copy may be of a deleted
+    /// collection, so the collection does not count.
+    pub(super) async fn names_in_copies(&self) -> Answer<BTreeSet<(DocumentKey, Attachment)>> {
+        let mut names = BTreeSet::new();
+        for shard in self.node.shards() {
+            catch_up_with_work(&self.node, shard).await?;
+            let kinds = CopyKind::ALL.iter().filter(|kind| kind.traits().keeps_files);
+            let mut ranges = Vec::from_iter(kinds.flat_map(|kind| kind.detached_rows()));
+            while let Some(range) = ranges.pop() {
+                let CopyPage { copies, rest } = read_rows(shard, move |rows| copies::page(rows, range)).await?;
+                ranges.extend(rest);
+                for Content { at, json } in copies.iter().flat_map(|copy| &copy.contents) {
+                    names.extend(Attachment::named_in(json).map(|name| (at.key.clone(), name)));
+                }
+            }
+        }
+        Ok(names)
     }
 
     async fn is_in_listed_work(&self, reader: FileUser<'_>, file: FileId) -> Answer<bool> {

@@ -5,6 +5,7 @@ pub mod changes;
 mod compat;
 pub mod conflicts;
 pub mod copies;
+pub(crate) mod erased;
 pub mod history;
 pub(crate) mod latches;
 pub mod limits;

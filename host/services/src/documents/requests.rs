@@ -14,7 +14,7 @@ use skerry_model::request::{
     Address, ConflictReport, Conflicts, Consistency, Moment, Page, Read, Scan, Stamp, VersionState, WriteRequest,
     Written,
 };
-use skerry_model::{CollectionName, DocumentKey, PluginName, Scn, VersionId};
+use skerry_model::{CollectionName, DocumentKey, Scn, VersionId};
 use skerry_store::OrderedStore;
 use tokio::sync::oneshot;
 use tokio::time::Instant;

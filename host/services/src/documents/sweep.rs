@@ -4,9 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::node::maintenance::{Duty, Job, RunsOn, Schedule, Step};
-use crate::node::refused::Refused;
-use crate::shard::transaction::earlier;
 use futures::future::BoxFuture;
 use skerry_model::{Scn, VersionId};
 use skerry_store::KeyRange;
@@ -19,12 +16,15 @@ use crate::documents::limits::{
 };
 use crate::evaluate::{RenewalRule, storage_problem};
 use crate::membership::limits::STEER_PAUSE;
+use crate::node::maintenance::{Duty, Job, Step};
+use crate::node::refused::Refused;
 use crate::node::{Node, Shard};
 use crate::shard::format::Format;
 use crate::shard::keys::horizon::{self, Horizon};
 use crate::shard::keys::{catalog, head};
 use crate::shard::read::{self, NextEntries};
 use crate::shard::record::Effect;
+use crate::shard::transaction::earlier;
 
 /// How long a node keeps what new requests do not need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,19 +54,11 @@ impl Default for Retention {
 /// Deletes the versions of a shard that no reader can see any more, at most [`FORGET_STEP`] at a time. Runs
 /// until the node stops.
 pub async fn delete_old_versions(node: Node, shard: Arc<Shard>, retention: Retention) {
-    let schedule =
-        Schedule { duty: Duty::DeleteVersions, runs_on: RunsOn::Leader(Arc::clone(&shard)), pause: STEER_PAUSE };
     let runner = node.clone();
     let started = Instant::now();
-    let new_job = move || Sweep {
-        node: node.clone(),
-        shard: Arc::clone(&shard),
-        retention,
-        was_scarce: false,
-        searched: started,
-        search: None,
-    };
-    runner.maintain(schedule, new_job).await;
+    let new_job =
+        move |shard| Sweep { node: node.clone(), shard, retention, was_scarce: false, searched: started, search: None };
+    runner.maintain_shard(Duty::DeleteVersions, &shard, STEER_PAUSE, new_job).await;
 }
 
 struct Sweep {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::node::maintenance::{Duty, Job, RunsOn, Schedule, Step};
 use futures::future::BoxFuture;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{CollectionName, DocumentKey, Epoch, ShardId, VersionId};
@@ -17,12 +16,13 @@ use crate::evaluate::{removal, storage_problem};
 use crate::messages::Lane;
 use crate::node::Shard;
 use crate::node::limits::PROPOSAL_TIMEOUT;
+use crate::node::maintenance::{Duty, Job, Step};
 use crate::node::refused::Refused;
 use crate::node::steps::known;
 use crate::shard::catalog::Collection;
 use crate::shard::format::Format;
+use crate::shard::keys::copies::{CopyKind, Removal};
 use crate::shard::keys::erasure::{self, Erasure, ErasureScope};
-use crate::shard::keys::refused;
 use crate::shard::log_effect::RepeatableEffect;
 use crate::shard::{DocumentId, read};
 
@@ -102,21 +102,15 @@ impl LifecycleService {
     }
 
     pub(super) fn finish_erasures_later(&self) -> BoxFuture<'static, ()> {
-        let schedule = Schedule { duty: Duty::FinishErasures, runs_on: RunsOn::EveryNode, pause: ERASURE_POLL };
         let service = self.clone();
-        self.node.maintain(schedule, move || Finishing { service: service.clone(), finished: BTreeMap::new() })
+        let new_job = move || Finishing { service: service.clone(), finished: BTreeMap::new() };
+        self.node.maintain(Duty::FinishErasures, ERASURE_POLL, new_job)
     }
 
     pub(super) fn repeat_lost_erasures(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
-        let schedule =
-            Schedule { duty: Duty::RepeatErasures, runs_on: RunsOn::Leader(Arc::clone(shard)), pause: ERASURE_POLL };
         let service = self.clone();
-        let shard = Arc::clone(shard);
-        self.node.maintain(schedule, move || Repeating {
-            service: service.clone(),
-            shard: Arc::clone(&shard),
-            checked: None,
-        })
+        let new_job = move |shard| Repeating { service: service.clone(), shard, checked: None };
+        self.node.maintain_shard(Duty::RepeatErasures, shard, ERASURE_POLL, new_job)
     }
 
     /// For each shard, the last one that no intent can precede.
@@ -137,31 +131,11 @@ impl LifecycleService {
     }
 
     async fn finish_erasures(&self, shard: &Arc<Shard>) -> Result<(), Problem> {
-        self.discard_erased_work(shard).await?;
-        self.archive.store_markers(shard).await
-    }
-
-    /// A transaction with an erased document can never be applied, so it goes as a whole.
-    pub(super) async fn discard_erased_work(&self, shard: &Arc<Shard>) -> Result<(), Problem> {
-        let rows = shard.state.store();
-        let find = move |service: &Self| {
-            let (mut ids, mut after) = (Vec::new(), None);
-            while let Some(listed) = refused::next(&rows, after)? {
-                after = Some(listed.id);
-                ids.extend(
-                    service
-                        .documents
-                        .is_any_erased(listed.work.writes.iter().map(|write| &write.at))?
-                        .then_some(listed.id),
-                );
-            }
-            Ok(ids)
-        };
-        let ids = self.read_aside(find).await?;
-        if !ids.is_empty() {
-            self.node.log(shard, RepeatableEffect::DiscardWork(ids)).await?;
+        for kind in CopyKind::ALL.iter().filter(|kind| kind.traits().on_erasure == Removal::AtOnce) {
+            let obstacle = self.remove_copies(shard, *kind).await?;
+            assert_eq!(obstacle, None, "nothing delays the removal of a {kind:?}");
         }
-        self.links.discard_erased(shard).await
+        self.archive.store_markers(shard).await
     }
 }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::node::maintenance::{Duty, Job, Round, RunsOn, Schedule, Step};
 use futures::future::BoxFuture;
 use serde_json::json;
 use skerry_api::lifecycle::{ExpiryRule, ExpiryStatus};
@@ -11,18 +10,20 @@ use skerry_api::priority::PRIORITIES;
 use skerry_model::index::IndexDefinition;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Conditions, Match};
-use skerry_model::{CollectionId, CollectionName};
+use skerry_model::{CollectionId, CollectionName, Timeline};
 use skerry_query::{Find, FoundPage, Query};
 
 use super::LifecycleService;
-use super::limits::{EXPIRY_PAUSE_MAX, EXPIRY_SECONDS_MAX, EXPIRY_STEP, PAUSE_MIN};
+use super::limits::{EXPIRY_PAUSE_MAX, EXPIRY_SECONDS_MAX, EXPIRY_STEP, PAUSE_MIN, PAUSES_LISTED};
 use crate::documents::write_path::Loader;
 use crate::evaluate::query::{QueryReader, ShardMoment};
 use crate::evaluate::removal;
 use crate::node::Shard;
+use crate::node::maintenance::{Duty, Job, Round, Step};
 use crate::node::refused::Refused;
 use crate::node::steps::known;
 use crate::shard::DocumentId;
+use crate::shard::catalog::Catalog;
 use crate::shard::catalog::Collection;
 use crate::shard::catalog::change::SettingStep;
 use crate::shard::catalog::expiry::Expiry;
@@ -67,14 +68,9 @@ impl LifecycleService {
 
     pub(super) fn delete_expired(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
         let pause = self.retention().history.clamp(PAUSE_MIN, EXPIRY_PAUSE_MAX);
-        let schedule = Schedule { duty: Duty::Expire, runs_on: RunsOn::Leader(Arc::clone(shard)), pause };
         let service = self.clone();
-        let shard = Arc::clone(shard);
-        self.node.maintain(schedule, move || Expiring {
-            service: service.clone(),
-            shard: Arc::clone(&shard),
-            round: Round::default(),
-        })
+        let new_job = move |shard| Expiring { service: service.clone(), shard, round: Round::default() };
+        self.node.maintain_shard(Duty::Expire, shard, pause, new_job)
     }
 
     /// Deletes the expired documents of one page. Returns the cursor of the next page.
@@ -155,13 +151,17 @@ impl Job for Expiring {
                     return Ok(Step::More);
                 }
             }
-            let paused =
-                catalog.collections().find_map(|(name, _)| Some((name, catalog.expiry_pause(name, timeline)?)));
-            Ok(paused.map_or(Step::Done, |(name, why)| {
-                Step::Waits(format!("the expiry of {name} is paused, because {why}"))
-            }))
+            Ok(describe_pauses(&catalog, timeline).map_or(Step::Done, Step::Waits))
         })
     }
+}
+
+fn describe_pauses(catalog: &Catalog, timeline: Timeline) -> Option<String> {
+    let mut paused = catalog.collections().filter_map(|(name, _)| Some((name, catalog.expiry_pause(name, timeline)?)));
+    let describe = |(name, why)| format!("the expiry of {name} is paused, because {why}");
+    let mut sentences = Vec::from_iter(paused.by_ref().take(PAUSES_LISTED).map(describe));
+    sentences.extend(Some(paused.count()).filter(|more| *more > 0).map(|more| format!("{more} more are paused")));
+    (!sentences.is_empty()).then(|| sentences.join("; "))
 }
 
 fn rule_of(expiry: &Expiry) -> ExpiryRule {

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::node::maintenance::{Duty, Job, Round, RunsOn, Schedule, Step};
 use futures::future::BoxFuture;
 use skerry_model::policy::{EngineKind, Policy};
 use skerry_model::problem::ProblemKind;
@@ -18,6 +17,7 @@ use crate::documents::limits::SCAN_STEP;
 use crate::documents::write_path::Loader;
 use crate::evaluate::removal;
 use crate::node::Shard;
+use crate::node::maintenance::{Duty, Job, Round, Step};
 use crate::node::refused::Refused;
 use crate::shard::DocumentId;
 use crate::shard::catalog::Collection;
@@ -103,12 +103,10 @@ impl LifecycleService {
     pub(super) fn fade_removed_values(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
         let window = self.retention().history.max(self.retention().rejoin_window);
         let pause = window.clamp(PAUSE_MIN, FADING_PAUSE_MAX);
-        let schedule = Schedule { duty: Duty::Fade, runs_on: RunsOn::Leader(Arc::clone(shard)), pause };
         let service = self.clone();
-        let shard = Arc::clone(shard);
-        self.node.maintain(schedule, move || Fading {
+        self.node.maintain_shard(Duty::Fade, shard, pause, move |shard| Fading {
             service: service.clone(),
-            shard: Arc::clone(&shard),
+            shard,
             window,
             round: Round::default(),
             faded: BTreeMap::new(),

@@ -16,6 +16,8 @@ pub(super) const EDGES_LISTED: usize = 1_000;
 pub(super) const EXPIRY_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Documents that an expiry reads and deletes at once.
 pub(super) const EXPIRY_STEP: u32 = 256;
+/// Paused expiries that the status of the job names. It counts the others.
+pub(super) const PAUSES_LISTED: usize = 10;
 /// A hundred years.
 pub(super) const EXPIRY_SECONDS_MAX: u64 = 36_525 * 24 * 60 * 60;
 /// How often a leader looks for removed values. A shorter rejoin window shortens it.

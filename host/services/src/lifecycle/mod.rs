@@ -4,14 +4,17 @@
 //!
 //! 1. One version moves the document to [`Epoch::ERASED`](skerry_model::Epoch::ERASED). No read shows its earlier versions, and its
 //!    key takes no write again. Edges and linked clusters get that epoch like any other, and the highest epoch always wins.
-//! 2. The archive gets a marker, and the lists of stranded work lose their entries (`erase.rs`).
-//! 3. Garbage collection deletes the old versions after the history window.
+//! 2. The archive gets a marker (`erase.rs`), and the lists of stranded work lose their entries.
+//! 3. Garbage collection deletes the old versions after the history window. Then all other copies lose the content.
 //! 4. Each node purges its logs and rewrites its files, and logs that it has (`scrub.rs`).
+//!
+//! The register in `host/shard/src/shard/keys/copies.rs` says in which stage each kind of copy goes, and `copies.rs` removes it.
 //!
 //! Erasure, expiry, fading and purges all write through `DocumentService::rewrite`. `apply` stores the floor of an erased document, and
 //! `unless_erased` (`host/shard/src/shard/read.rs`) hides the versions below it. They stay until garbage collection, because they tell which
 //! edges with selectors have the document. An edge asks about documents of which it has only stranded changes (`sync/inquiry.rs`).
 
+mod copies;
 mod erase;
 mod expiry;
 mod fade;

@@ -3,20 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::node::maintenance::{Duty, Job, RunsOn, Schedule, Step};
-use crate::node::refused::Refused;
 use futures::future::BoxFuture;
 use skerry_model::problem::Problem;
 use skerry_model::{NodeId, Scn, Timeline, VersionId};
-use skerry_store::{Direction, Limit, OrderedStore};
+use skerry_store::OrderedStore;
 
 use super::LifecycleService;
 use super::limits::{ERASURE_POLL, SCRUB_REST_MAX, SCRUB_RETRY_MAX};
-use crate::documents::limits::SCAN_STEP;
 use crate::evaluate::storage_problem;
 use crate::node::Shard;
+use crate::node::maintenance::{Duty, Job, Step};
+use crate::node::refused::Refused;
 use crate::shard::format::Format;
-use crate::shard::keys::{answer, erasure, horizon};
+use crate::shard::keys::copies::CopyKind;
+use crate::shard::keys::{erasure, horizon};
 use crate::shard::log_effect::RepeatableEffect;
 use crate::shard::read::{self, Error};
 
@@ -28,9 +28,7 @@ struct Scrubbing {
 /// How an attempt to scrub has ended.
 enum Scrubbed {
     Done,
-    /// A response under an idempotency key has the content. It is deleted after a day, and `erase status` says so.
-    NotDue,
-    Hindered,
+    Waits(&'static str),
 }
 
 impl Job for Scrubbing {
@@ -53,10 +51,8 @@ impl Job for Scrubbing {
             let is_done = matches!(scrubbed, Ok(Scrubbed::Done));
             *rest = service.retention().history.min(if is_done { SCRUB_REST_MAX } else { SCRUB_RETRY_MAX });
             Ok(match scrubbed? {
-                Scrubbed::Done | Scrubbed::NotDue => Step::Done,
-                Scrubbed::Hindered => {
-                    Step::Waits("a snapshot or a lack of disk space keeps erased content in the files".to_owned())
-                }
+                Scrubbed::Done => Step::Done,
+                Scrubbed::Waits(reason) => Step::Waits(reason.to_owned()),
             })
         })
     }
@@ -68,9 +64,9 @@ impl Job for Scrubbing {
 
 impl LifecycleService {
     pub(super) fn scrub_files(&self) -> BoxFuture<'static, ()> {
-        let schedule = Schedule { duty: Duty::Scrub, runs_on: RunsOn::EveryNode, pause: ERASURE_POLL };
         let service = self.clone();
-        self.node.maintain(schedule, move || Scrubbing { service: service.clone(), rest: Duration::ZERO })
+        self.node
+            .maintain(Duty::Scrub, ERASURE_POLL, move || Scrubbing { service: service.clone(), rest: Duration::ZERO })
     }
 
     /// Any shard can have the content, in stranded work or in the answer to a transaction.
@@ -78,9 +74,10 @@ impl LifecycleService {
         let last = due.iter().map(|(_, version)| version.scn).max().unwrap_or_default();
         for shard in self.node.shards() {
             self.node.read_index(shard).await?;
-            self.discard_erased_work(shard).await?;
-            if self.has_answers_with_erased(shard, last).await? {
-                return Ok(Scrubbed::NotDue);
+            for kind in CopyKind::ALL {
+                if let Some(obstacle) = self.remove_copies(shard, *kind).await? {
+                    return Ok(Scrubbed::Waits(obstacle));
+                }
             }
         }
         let applied = Vec::from_iter(self.node.shards().iter().map(|shard| shard.state.progress().index));
@@ -90,7 +87,7 @@ impl LifecycleService {
             self.archive.archive_all(Scn::from_bits(newest.bits() + 1)).await?;
         }
         if !self.node.scrub(&applied).await.map_err(|error| storage_problem(&error.into()))? {
-            return Ok(Scrubbed::Hindered);
+            return Ok(Scrubbed::Waits("a snapshot or a lack of disk space keeps erased content in the files"));
         }
         for (shard, up_to) in due {
             self.node
@@ -101,30 +98,6 @@ impl LifecycleService {
                 .await?;
         }
         Ok(Scrubbed::Done)
-    }
-
-    /// Whether an answer that is kept under an idempotency key shows content which was erased up to an SCN.
-    async fn has_answers_with_erased(&self, shard: &Shard, up_to: Scn) -> Result<bool, Problem> {
-        let mut rest = Some(answer::stored_between(Scn::ZERO, up_to));
-        while let Some(range) = rest {
-            let rows = shard.state.store();
-            let step = move |service: &Self| {
-                let page = rows.scan(&range, Limit::rows(SCAN_STEP), Direction::Forward)?;
-                for (key, row) in &page {
-                    let (scn, name, _) = answer::decode_age(key, row)?;
-                    let stored = answer::read::<Error>(&rows, name)?.and_then(|stored| stored.result.ok());
-                    for shown in stored.iter().flat_map(|answer| &answer.documents).filter(|it| it.view.is_some()) {
-                        if service.erasure_of(&shown.at)?.is_some_and(|it| (scn..=up_to).contains(&it.version.scn)) {
-                            return Ok((true, None));
-                        }
-                    }
-                }
-                Ok((false, page.last().map(|(last, _)| range.behind(last.clone(), Direction::Forward))))
-            };
-            let (false, next) = self.read_aside(step).await? else { return Ok(true) };
-            rest = next;
-        }
-        Ok(false)
     }
 }
 

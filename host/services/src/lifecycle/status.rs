@@ -1,7 +1,8 @@
 //! Says where copies of erased content may remain.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use futures::TryStreamExt as _;
 use skerry_api::lifecycle::{ErasedDocument, ErasureStatus, Holder, RemainingCopy};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
@@ -9,10 +10,13 @@ use skerry_model::{Origin, Scn, ShardId, VersionId};
 use skerry_store::{Direction, Limit};
 
 use super::LifecycleService;
+use super::copies::ErasedPart;
 use super::limits::{EDGES_LISTED, ERASURES_LISTED};
 use crate::attachments::AttachmentService;
+use crate::documents::erased::last_erasure;
 use crate::documents::limits::SCAN_STEP;
 use crate::node::steps::known;
+use crate::shard::keys::copies::{Cause, CopyKind, Removal};
 use crate::shard::keys::erasure::{self, Erasure, ErasureScope};
 use crate::shard::keys::{catalog, watermark};
 use crate::shard::read::Error;
@@ -44,7 +48,9 @@ impl LifecycleService {
         let of_nodes = newest.clone();
         let (mut copies, clean_since) = self.read_aside(move |service| service.at_nodes(&of_nodes, last)).await?;
         copies.extend(self.in_archive(clean_since).await);
-        copies.extend(self.in_file_store(at.as_ref()).await?);
+        for kind in CopyKind::ALL {
+            copies.extend(self.of_kind(*kind, at.as_ref(), &all).await?);
+        }
         let doubt = all.iter().find_map(|(_, erasure)| self.doubt_about(erasure));
         copies.extend(self.at_clusters(&newest, at.as_ref(), doubt));
         let edges = self.at_edges(&newest, doubt).await?;
@@ -63,12 +69,34 @@ impl LifecycleService {
         })
     }
 
-    pub(super) fn erasure_of(&self, at: &Address) -> Result<Option<Erasure>, Error> {
-        let state = &self.node.shard_of(&at.collection, &at.key).state;
-        state
-            .catalog()
-            .collection(&at.collection)
-            .map_or(Ok(None), |known| erasure::of(&state.store(), known.id, &at.key))
+    /// The copies of one kind that outlast the erasures in the rows or in the store. `asked` is the only document in question.
+    async fn of_kind(
+        &self,
+        kind: CopyKind,
+        asked: Option<&Address>,
+        listed: &[(Address, Erasure)],
+    ) -> Result<Vec<RemainingCopy>, Problem> {
+        let traits = kind.traits();
+        let removals = [traits.on_erasure, traits.on_history_erasure, traits.on_collection_deleted];
+        if removals.contains(&Removal::InStore) {
+            return Ok(Vec::from_iter(self.in_file_store(asked).await?));
+        }
+        let is_in_question = |ErasedPart { at, cause }: &&ErasedPart| {
+            listed.iter().any(|(erased, _)| erased == at) || (asked.is_none() && *cause == Cause::HistoryErased)
+        };
+        let may_stay = removals.iter().any(|removal| matches!(removal, Removal::Stays(_)));
+        let mut reasons = BTreeSet::new();
+        for shard in self.node.shards().iter().filter(|_| may_stay) {
+            let mut pages = self.erased_copies(shard, kind);
+            while let Some(page) = pages.try_next().await? {
+                for part in page.iter().flat_map(|copy| &copy.documents).filter(is_in_question) {
+                    if let Removal::Stays(reason) = traits.on(part.cause) {
+                        reasons.insert(reason);
+                    }
+                }
+            }
+        }
+        Ok(reasons.into_iter().map(|reason| RemainingCopy::new(Holder::Node, "all".to_owned(), reason)).collect())
     }
 
     /// Why an edge or a cluster may keep content although it has read past an erasure.
@@ -82,7 +110,7 @@ impl LifecycleService {
     /// The oldest first.
     fn last_erasures(&self, at: Option<Address>) -> Result<Vec<(Address, Erasure)>, Error> {
         if let Some(at) = at {
-            return Ok(Vec::from_iter(self.erasure_of(&at)?.map(|erasure| (at, erasure))));
+            return Ok(Vec::from_iter(last_erasure(&self.node, &at)?.map(|erasure| (at, erasure))));
         }
         let mut all = Vec::new();
         for shard in self.node.shards() {

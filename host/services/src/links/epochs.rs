@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::node::maintenance::{Duty, Job, Round, RunsOn, Schedule, Step};
 use futures::future::BoxFuture;
 use skerry_model::engine::state;
 use skerry_model::policy::{EngineKind, Policy};
@@ -22,6 +21,7 @@ use crate::documents::write_path::Loader;
 use crate::evaluate::{Context, WorkingDocument, purge_shared};
 use crate::messages::link::LinkRequest;
 use crate::node::Shard;
+use crate::node::maintenance::{Duty, Job, Round, Step};
 use crate::node::refused::Refused;
 use crate::shard::catalog::Collection;
 use crate::shard::keys::head::{self, Head};
@@ -75,11 +75,9 @@ impl LinkService {
     /// Purges the documents that were deleted before the `window`, while this node leads the shard. Runs until the node stops.
     pub async fn purge_deleted(self, shard: Arc<Shard>, window: Duration) {
         let pause = window.clamp(LINK_POLL, PURGED_EVERY);
-        let schedule = Schedule { duty: Duty::PurgeDeleted, runs_on: RunsOn::Leader(Arc::clone(&shard)), pause };
         let node = self.node.clone();
-        let new_job =
-            move || Purge { service: self.clone(), shard: Arc::clone(&shard), window, round: Round::default() };
-        node.maintain(schedule, new_job).await;
+        let new_job = move |shard| Purge { service: self.clone(), shard, window, round: Round::default() };
+        node.maintain_shard(Duty::PurgeDeleted, &shard, pause, new_job).await;
     }
 }
 

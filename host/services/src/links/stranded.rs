@@ -64,19 +64,9 @@ impl LinkService {
         self.log_at_leader(shard, LinkRequest::Note(vec![LinkNote::Discard(id)])).await.map(|()| true)
     }
 
-    /// Takes the erased documents of a shard off the list.
-    pub(crate) async fn discard_erased(&self, shard: &Arc<Shard>) -> Result<(), Problem> {
-        let (rows, documents) = (shard.state.store(), self.documents.clone());
-        let find = move || {
-            let (mut notes, mut after) = (Vec::new(), None);
-            while let Some(document) = stranded::next(&rows, after)? {
-                let id = *after.insert(document.id());
-                notes.extend(documents.is_any_erased([&document.at])?.then_some(LinkNote::Discard(id)));
-            }
-            Ok(notes)
-        };
-        let notes = self.read_aside(find).await?;
-        if notes.is_empty() { Ok(()) } else { self.log_at_leader(shard, LinkRequest::Note(notes)).await }
+    /// Has the leader of a shard log changes to its lists.
+    pub(crate) async fn log_notes(&self, shard: &Arc<Shard>, notes: Vec<LinkNote>) -> Result<(), Problem> {
+        self.log_at_leader(shard, LinkRequest::Note(notes)).await
     }
 
     /// The number of stranded documents in the rows of this node.

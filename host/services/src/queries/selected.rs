@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use skerry_api::access::Principal;
 use skerry_api::documents::Documents as _;
 use skerry_api::routes::SelectedDocuments;
 use skerry_channel::authority::{Authority, Scope};

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::compat::version_with_app;
 use parking_lot::Mutex;
 use quick_cache::unsync::Cache;
 use skerry_channel::envelope::RequestAdditions;
@@ -14,6 +13,7 @@ use skerry_model::{Origin, VersionId};
 use skerry_store::{Direction, Limit};
 
 use super::SyncService;
+use super::compat::version_with_app;
 use super::limits::APP_CHARS_MAX;
 use crate::consensus::network::message::{Request, Response};
 use crate::evaluate::storage_problem;

@@ -57,7 +57,7 @@ impl SyncService {
             if !Mistake::HeldLookedUp.is_made() {
                 self.check_not_held(&at)?;
             }
-            let may_write = may(Right::to_write(at.collection.clone(), &at.key));
+            let may_write = rights.may_include(&Right::to_write(at.collection.clone(), &at.key));
             let included = match may_write && !names_originals && reissue::is_needed(&self.node, &at) {
                 true => reissue::ask(&self.documents, at, versions).await?,
                 false => self.included(at, versions).await?,

@@ -3,26 +3,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::evaluate::storage_problem;
-use crate::node::maintenance::{Duty, Job, RunsOn, Schedule, Step};
-use crate::node::refused::Refused;
-use crate::shard::transaction::earlier;
 use futures::future::BoxFuture;
 use skerry_model::Scn;
 
+use crate::evaluate::storage_problem;
 use crate::membership::limits::STEER_PAUSE;
+use crate::node::maintenance::{Duty, Job, Step};
+use crate::node::refused::Refused;
 use crate::node::{Node, Shard};
 use crate::shard::keys::feed;
 use crate::shard::limits::FEED_STEP;
 use crate::shard::read::{self, NextEntries};
 use crate::shard::record::Effect;
+use crate::shard::transaction::earlier;
 
 /// Deletes entries of a shard's feed that are older than `window`, at most [`FEED_STEP`] at a time. Runs
 /// until the node stops.
 pub async fn delete_old_entries(node: Node, shard: Arc<Shard>, window: Duration) {
-    let schedule = Schedule { duty: Duty::DeleteFeed, runs_on: RunsOn::Leader(Arc::clone(&shard)), pause: STEER_PAUSE };
     let runner = node.clone();
-    runner.maintain(schedule, move || FeedRetention { node: node.clone(), shard: Arc::clone(&shard), window }).await;
+    let new_job = move |shard| FeedRetention { node: node.clone(), shard, window };
+    runner.maintain_shard(Duty::DeleteFeed, &shard, STEER_PAUSE, new_job).await;
 }
 
 struct FeedRetention {

@@ -17,6 +17,9 @@ use skerry_store::{Direction, Limit, OrderedStore};
 
 use super::open::not_found;
 use super::{TransactionService, unexpected_reply};
+use crate::documents::erased::ErasedContent;
+use crate::documents::write_path::panicked;
+use crate::env::executor::compute;
 use crate::evaluate::storage_problem;
 use crate::messages::transaction::{TransactionReply, TransactionRequest};
 use crate::node::Shard;
@@ -93,6 +96,15 @@ impl TransactionService {
         };
         let found = futures::future::try_join_all(node.shards().iter().map(|shard| in_shard(shard))).await?;
         Ok(found.into_iter().flatten().collect())
+    }
+
+    /// A stored answer keeps erased content in its row until a node is about to scrub its files.
+    pub(super) async fn without_erased(&self, mut stored: Answer) -> Result<Answer, Problem> {
+        let node = self.0.node.clone();
+        futures::future::try_join_all(node.shards().iter().map(|shard| node.read_index(shard))).await?;
+        let hide = move || ErasedContent::hide_in(&node, &mut stored).map(|()| stored);
+        let hidden = compute(self.0.node.readers(), hide).await.ok_or_else(panicked)?;
+        hidden.map_err(|error| storage_problem(&error))
     }
 
     /// The earlier answer under a key. If there is none, claims the key for this request. With one shard this does nothing,

@@ -51,7 +51,12 @@ impl Transactions for TransactionService {
             Err(problem) => return Marked::first(Err(problem)),
         };
         let plan = Plan::of_request(&self.0.documents, transaction, sender);
-        let answer = self.run_plan(&plan, repeatable).await;
+        let mut answer = self.run_plan(&plan, repeatable).await;
+        if let Marked { result: Ok(stored), is_repeated: true } = &answer
+            && stored.has_views()
+        {
+            answer.result = self.without_erased(stored.clone()).await;
+        }
         self.count_result(&answer.result, plan.parts().len());
         answer.map(|result| result.map(|answer| self.committed(answer)))
     }

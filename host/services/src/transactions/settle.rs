@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::node::maintenance::{Duty, Job, RunsOn, Schedule, Step};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -21,6 +20,7 @@ use crate::evaluate::storage_problem;
 use crate::membership::limits::STEER_PAUSE;
 use crate::messages::transaction::{TransactionReply, TransactionRequest, Verdict};
 use crate::node::Shard;
+use crate::node::maintenance::{Duty, Job, Step};
 use crate::node::refused::Refused;
 use crate::shard::keys::decision::{self, Decision};
 use crate::shard::keys::header;
@@ -162,15 +162,9 @@ impl TransactionService {
 
     /// Deletes the old decisions and answers of a shard while this node leads it. Runs until the node stops.
     pub async fn forget_old(self, shard: Arc<Shard>) {
-        let schedule =
-            Schedule { duty: Duty::DeleteResponses, runs_on: RunsOn::Leader(Arc::clone(&shard)), pause: STEER_PAUSE };
         let node = self.0.node.clone();
-        node.maintain(schedule, move || Forgetting {
-            service: self.clone(),
-            shard: Arc::clone(&shard),
-            oldest: Scn::ZERO,
-        })
-        .await;
+        let new_job = move |shard| Forgetting { service: self.clone(), shard, oldest: Scn::ZERO };
+        node.maintain_shard(Duty::DeleteResponses, &shard, STEER_PAUSE, new_job).await;
     }
 
     /// Deletes the oldest decisions whose participants have all settled. Returns whether there may be more.

@@ -12,7 +12,7 @@ use skerry_model::{PluginDigest, VersionId};
 use skerry_store::OrderedStore;
 
 use super::rights::{WriteRights, may_read};
-use super::{Context, WorkingDocument, chooser, schema, storage_problem};
+use super::{Context, WorkingDocument, chooser, storage_problem};
 use crate::shard::keys::erasure;
 use crate::shard::read::{self, Error};
 

@@ -6,7 +6,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
-
 use skerry_channel::authority::Authority;
 use skerry_model::document::{self, View};
 use skerry_model::engine::rebase::LateMerge;

@@ -177,6 +177,7 @@ fn apply_repeatable(rows: &dyn OrderedStore, effect: &RepeatableEffect, scn: Scn
         RepeatableEffect::ListWork(offered) => refused::list(&mut batch, rows, offered)?,
         RepeatableEffect::DiscardWork(ids) => refused::discard(&mut batch, rows, ids)?,
         RepeatableEffect::HideHistory(all) => erasures::hide_history(&mut batch, rows, all)?,
+        RepeatableEffect::RemoveViews(all) => erasures::remove_views(&mut batch, rows, all)?,
         RepeatableEffect::Scrubbed { node, timeline, up_to } => {
             erasure::write_scrub(&mut batch, (*node, *timeline), *up_to, scn);
         }

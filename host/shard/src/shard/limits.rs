@@ -52,6 +52,10 @@ pub const FEED_STEP: usize = 1_024;
 pub const DECISION_KEPT: Duration = Duration::from_secs(10);
 /// Old answers that one record deletes. Apply uses this number, so it is part of the format.
 pub const ANSWERS_FORGOTTEN: usize = 1_024;
+/// Rows that a search for copies of erased content reads at once.
+pub(crate) const COPIES_STEP: usize = 256;
+/// The bytes of these rows, apart from the last one.
+pub(crate) const COPIES_STEP_BYTES: usize = 1 << 20;
 /// Idempotency keys that one shard keeps. Above that, a request with a new key is answered with 429.
 pub const KEYS_MAX: u64 = 1_000_000;
 /// A key with a longer answer counts as several keys. It is part of the format, because `apply` uses it.

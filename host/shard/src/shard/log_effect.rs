@@ -7,6 +7,7 @@ use skerry_model::{CatalogVersion, ClusterId, NodeId, Nonce, Scn, Timeline, Vers
 use super::DocumentId;
 use super::catalog::change::{CatalogChange, ChangeTraits, SettingStep};
 use super::format::Format;
+use super::keys::answer::ErasedViews;
 use super::keys::attachment::FileChange;
 use super::keys::erasure::Erasure;
 use super::keys::refused::ListedWork;
@@ -39,6 +40,8 @@ pub enum RepeatableEffect {
     DiscardWork(Vec<Nonce>),
     /// Hides the versions of documents before these, which have the whole content.
     HideHistory(Vec<Erasure>),
+    /// Removes erased content from the answers under idempotency keys.
+    RemoveViews(Vec<ErasedViews>),
     /// The files of a node have no trace of this shard's erasures up to a version.
     Scrubbed {
         node: NodeId,
@@ -178,6 +181,8 @@ impl RepeatableEffect {
             Self::ListWork(_) => row(Format::SELECTORS, Nothing, Content, Refuse),
             Self::DiscardWork(_) => row(Format::SELECTORS, Nothing, Content, Allow),
             Self::HideHistory(_) => row(Format::SELECTORS, All, Content, Allow),
+            // No read has shown these views since their erasure.
+            Self::RemoveViews(_) => row(Format::CUSTODY, Nothing, Upkeep, Allow),
             Self::Scrubbed { .. } => row(Format::SELECTORS, Nothing, Upkeep, Allow),
             Self::File(change) => {
                 // Garbage collection changes only existing rows.

@@ -138,6 +138,12 @@ impl Answer {
         Self { scn: first.scn, documents: earlier.chain(own).collect(), timeline: None }
     }
 
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_views(&self) -> bool {
+        self.documents.iter().any(|outcome| outcome.view.is_some())
+    }
+
     #[must_use]
     pub fn approximate_bytes(&self) -> usize {
         self.documents.iter().map(|outcome| FRAME / 4 + outcome.at.key.as_str().len() + outcome.read_bytes()).sum()

@@ -28,7 +28,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::maintenance::{MAINTENANCE, Maintenance};
 use axum::http::Method;
 use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use backon::{ExponentialBuilder, Retryable};
@@ -68,6 +67,7 @@ use crate::limits::{
     ARCHIVE_TIMEOUT, BACKUP_TIMEOUT, CATALOG_TIMEOUT, CONNECT_TIMEOUT, NOTICE_AFTER, RETRIES_MAX, RETRY_DELAY_MAX,
     RETRY_DELAY_MIN, SYNC_TIMEOUT,
 };
+use crate::maintenance::{MAINTENANCE, Maintenance};
 use crate::wire::{ListedBody, PageBody, WrittenBody, media};
 
 /// The characters that are percent-encoded in path segments and parameters: all but the unreserved ones (RFC 3986).

@@ -6,6 +6,7 @@ pub(crate) mod attachment;
 pub(crate) mod catalog;
 pub(crate) mod change;
 pub(crate) mod change_log;
+pub(crate) mod copies;
 pub(crate) mod cursor;
 pub(crate) mod deltas;
 pub(crate) mod document;
@@ -50,8 +51,10 @@ pub struct Error {
     reason: String,
 }
 
-/// The first byte of a key. Edges in the field have stored these values, so they never change.
+/// The first byte of a key. Edges in the field have stored these values, so they never change. [`copies`] says which kinds hold the
+/// content of documents.
 #[derive(Debug, Clone, Copy)]
+#[cfg_attr(test, derive(strum::FromRepr))]
 #[repr(u8)]
 enum RowKind {
     Identity = 0x01,
@@ -86,6 +89,7 @@ enum RowKind {
     Response = 0x48,
     ResponseAge = 0x49,
     Offer = 0x4a,
+    ResponseView = 0x4b,
     Indexes = 0x50,
     IndexEntry = 0x51,
     ChangeLog = 0x52,

@@ -1,5 +1,5 @@
-//! Removes the content of erased documents. The edge hears of an erasure from the feed, from a refusal, or by asking about its
-//! stranded changes.
+//! Removes the content of erased documents. The edge hears of an erasure from the feed, from a refusal, or by asking about the
+//! documents of which it has only other [copies](crate::keys::copies).
 //!
 //! A stranded change becomes a notice without content. An unsent one is a link in a hash chain, so it stays until the core has
 //! refused it. Then the kept changes are deleted, and the database scrubs its files.
@@ -15,7 +15,9 @@ use skerry_model::request::Address;
 
 use super::stored::StoredDocument;
 use super::{Error, Replica};
+use crate::keys::copies::CopyKind;
 use crate::keys::outbox::{Operation, OutboxEntry};
+use crate::keys::response::VIEWS;
 use crate::keys::stranded::{self, Stranded};
 use crate::keys::{DocumentId, OutboxSlot, erased};
 use crate::limits;
@@ -25,11 +27,15 @@ use crate::limits;
 pub(super) struct ScrubSchedule {
     is_wanted: bool,
     earliest_ms: u64,
+    /// Whether kept changes may have erased content. They are deleted without a pause.
+    has_changes: bool,
+    /// Whether a document may have left the subscription while kept changes or responses have its content.
+    pub(super) has_dropped: bool,
 }
 
 impl ScrubSchedule {
     /// The last run may have left one undone.
-    pub(super) const AT_START: Self = Self { is_wanted: true, earliest_ms: 0 };
+    pub(super) const AT_START: Self = Self { is_wanted: true, earliest_ms: 0, has_changes: true, has_dropped: true };
 }
 
 impl StoredDocument {
@@ -39,17 +45,37 @@ impl StoredDocument {
 }
 
 impl Replica {
-    /// Makes notices of the stranded changes to an erased document, and schedules the rest.
+    pub(super) fn is_erased(&self, at: &Address) -> Result<bool, Error> {
+        self.place_of(at).map_or(Ok(false), |place| Ok(self.stored(&place)?.is_erased()))
+    }
+
+    /// Removes each kind of copy, or schedules its removal.
     pub(super) fn erase(&mut self, place: &DocumentId) -> Result<(), Error> {
+        for kind in CopyKind::ALL {
+            match kind {
+                // The version of the erasure replaces the rows.
+                CopyKind::Document | CopyKind::IndexEntry => self.live.forget(place),
+                CopyKind::Change => self.scrub.has_changes = true,
+                CopyKind::Stranded => self.make_notices(place)?,
+                CopyKind::Response => {
+                    self.address_of(place).iter().try_for_each(|at| self.remove_from_responses(at))?
+                }
+                // The task of the attachments follows the documents.
+                CopyKind::File => {}
+            }
+        }
+        self.table.put(erased::ROWS.key(place), erased::ROWS.encode(&()));
+        self.scrub.is_wanted = true;
+        Ok(())
+    }
+
+    fn make_notices(&mut self, place: &DocumentId) -> Result<(), Error> {
         for (slot, row) in self.stranded_with_content(place)? {
             let change = Change { delta: Delta::default(), ..row.entry.change()? };
             let entry = OutboxEntry { operation: Operation::Nothing, seen: None, ..row.entry }.with_change(&change)?;
             let notice = Stranded { entry, refusal: Refusal::erased(), ..row };
             self.table.put(stranded::ROWS.key(slot), stranded::ROWS.encode(&notice));
         }
-        self.live.forget(place);
-        self.table.put(erased::ROWS.key(place), erased::ROWS.encode(&()));
-        self.scrub.is_wanted = true;
         Ok(())
     }
 
@@ -68,42 +94,79 @@ impl Replica {
         Ok(found)
     }
 
-    /// The documents with stranded changes that this edge no longer holds, so that no feed would tell of their erasure.
-    pub(crate) fn stranded_without_document(&self) -> Result<Vec<Address>, Error> {
-        let mut found = Vec::new();
+    /// The documents that this edge no longer holds, although other copies have their content. No feed would tell of their erasure.
+    pub(crate) fn copies_without_document(&mut self) -> Result<Vec<Address>, Error> {
+        let mut places = self.dropped_with_copies()?;
         for (place, _) in self.stranded_places.iter() {
-            let at = self.address_of(place).filter(|at| found.last() != Some(at));
-            if at.is_some() && self.head(place)?.is_none() {
-                found.extend(at);
+            if !places.contains(place) && self.head(place)?.is_none() && !self.stranded_with_content(place)?.is_empty()
+            {
+                places.insert(place.clone());
             }
         }
-        Ok(found)
+        Ok(places.iter().filter_map(|place| self.address_of(place)).collect())
+    }
+
+    /// Reads all kept changes and responses, unless no document can have left.
+    fn dropped_with_copies(&mut self) -> Result<BTreeSet<DocumentId>, Error> {
+        let selection = self.known.selection();
+        let mut dropped = BTreeSet::new();
+        let may_have_dropped = selection.has_selectors() || (self.scrub.has_dropped && selection.scopes().is_some());
+        if !may_have_dropped {
+            return Ok(dropped);
+        }
+        let mut places = BTreeSet::new();
+        for kept in self.kept_slots(usize::MAX)? {
+            places.insert(self.kept_entry(kept)?.place()?);
+        }
+        self.table.for_each(VIEWS.all(), |_, row| {
+            places.extend(self.place_of(&VIEWS.decode(&row)?.at));
+            Ok::<_, Error>(())
+        })?;
+        for place in places {
+            if self.head(&place)?.is_none() {
+                dropped.insert(place);
+            }
+        }
+        self.scrub.has_dropped = !dropped.is_empty();
+        Ok(dropped)
     }
 
     pub(crate) fn take_erased(&mut self, at: &Address) -> Result<(), Error> {
-        match self.place_of(at) {
-            Some(place) if !self.stranded_with_content(&place)?.is_empty() => self.erase(&place),
-            _ => Ok(()),
-        }
+        self.place_of(at).map_or(Ok(()), |place| self.erase(&place))
     }
 
     /// Returns `true` if it needs a commit, and then another call.
     pub(super) fn scrub_if_due(&mut self) -> Result<bool, Error> {
         let now_ms = self.clock.counted_ms();
-        if !self.scrub.is_wanted || now_ms < self.scrub.earliest_ms {
+        let must_pause = now_ms < self.scrub.earliest_ms;
+        if !self.scrub.is_wanted || (must_pause && !self.scrub.has_changes) {
             return Ok(false);
         }
-        let (mut places, mut has_pending) = (BTreeSet::new(), false);
+        let mut places = BTreeSet::new();
         self.table.for_each(erased::ROWS.all(), |key, _| {
-            let place = erased::ROWS.decode_key(&key)?;
-            has_pending |= self.outbox.last_of(&place).is_some();
-            places.insert(place);
+            places.insert(erased::ROWS.decode_key(&key)?);
             Ok::<_, Error>(())
         })?;
         self.scrub.is_wanted = !places.is_empty();
-        if places.is_empty() || has_pending {
+        if places.is_empty() || places.iter().any(|place| self.outbox.last_of(place).is_some()) {
             return Ok(false);
         }
+        if std::mem::take(&mut self.scrub.has_changes) {
+            self.delete_kept_of(&places)?;
+        }
+        if self.table.staged_bytes() > 0 {
+            return Ok(true);
+        }
+        if !must_pause {
+            self.scrub.earliest_ms = now_ms + limits::SCRUB_PAUSE_MS;
+            if self.table.database().scrub()? {
+                places.iter().for_each(|place| self.table.delete(erased::ROWS.key(place)));
+            }
+        }
+        Ok(false)
+    }
+
+    fn delete_kept_of(&mut self, places: &BTreeSet<DocumentId>) -> Result<(), Error> {
         for kept in self.kept_slots(usize::MAX)? {
             if places.contains(&self.kept_entry(kept)?.place()?)
                 && let Some(transaction) = self.forget_kept(kept)?
@@ -111,13 +174,6 @@ impl Replica {
                 self.set_size(transaction, 0);
             }
         }
-        if self.table.staged_bytes() > 0 {
-            return Ok(true);
-        }
-        self.scrub.earliest_ms = now_ms + limits::SCRUB_PAUSE_MS;
-        if self.table.database().scrub()? {
-            places.iter().for_each(|place| self.table.delete(erased::ROWS.key(place)));
-        }
-        Ok(false)
+        Ok(())
     }
 }

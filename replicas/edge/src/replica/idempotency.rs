@@ -3,16 +3,20 @@
 //! Keys expire by running time. A device without a clock learns the time at its first sync, and that jump must not delete
 //! the keys of requests that are being repeated.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use skerry_model::env::Clock;
 use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::Address;
 use skerry_model::transaction::{Action, CommittedDocument, IdempotencyKey, Transaction};
 use skerry_model::{Nonce, cbor};
 use skerry_store::Limit;
 
 use super::kept::RunningTime;
+use super::outbox::EVERYTHING;
 use super::{Answer, Error, Receipt, Replica, RequestError, Transacted, stored_value};
-use crate::keys::response::{AGES, ROWS, Remembered, StoredResponse};
+use crate::keys::response::{AGES, ROWS, Remembered, ResponseView, StoredResponse, VIEWS};
 use crate::keys::transaction::Positions;
 use crate::limits;
 use crate::table::Table;
@@ -55,19 +59,27 @@ impl Replica {
         key: &IdempotencyKey,
         transaction: &Transaction,
     ) -> Result<Option<Answer<Transacted>>, RequestError> {
-        let stored =
-            stored_value(&self.table, &ROWS, hash(&(sender, key.as_str())))?.filter(|_| has_writes(transaction));
+        let name = hash(&(sender, key.as_str()));
+        let stored = stored_value(&self.table, &ROWS, name)?.filter(|_| has_writes(transaction));
         let Some(Remembered::Response { request, result }) = stored else { return Ok(None) };
         if request != hash(transaction) {
             let detail = "this Idempotency-Key was used for another request at this edge: use a new key";
             return Err(Problem::new(ProblemKind::KeyReused, detail).into());
         }
-        Ok(Some(result.map(|StoredResponse { documents, receipt, is_incomplete }| {
-            let documents =
-                documents.into_iter().map(|(stamp, change, view)| CommittedDocument { stamp, change, view });
-            let documents = transaction.actions().keys().cloned().zip(documents).collect();
-            Transacted { documents, receipt: Receipt(receipt), is_repeated: true, complete: !is_incomplete }
-        })))
+        let StoredResponse { documents: outcomes, receipt, is_incomplete, viewed: _ } = match result {
+            Ok(response) => response,
+            Err(refusal) => return Ok(Some(Err(refusal))),
+        };
+        let mut documents = BTreeMap::new();
+        for (at, (stamp, change, inline)) in transaction.actions().keys().zip(outcomes) {
+            let view = match inline {
+                Some(_) if self.is_erased(at)? => None,
+                Some(view) => Some(view),
+                None => stored_value(&self.table, &VIEWS, (hash(at), name))?.map(|row| row.view),
+            };
+            documents.insert(at.clone(), CommittedDocument { stamp, change, view });
+        }
+        Ok(Some(Ok(Transacted { documents, receipt: Receipt(receipt), is_repeated: true, complete: !is_incomplete })))
     }
 
     fn transact_and_remember(
@@ -76,17 +88,24 @@ impl Replica {
         key: &IdempotencyKey,
         transaction: &Transaction,
     ) -> Result<Transacted, RequestError> {
+        let name = hash(&(sender, key.as_str()));
         let outcome = self.transact(transaction);
         let result = match &outcome {
             _ if !has_writes(transaction) => return outcome,
             Ok(Transacted { documents, receipt, complete, .. }) => {
-                let documents = documents.values().cloned().map(|it| (it.stamp, it.change, it.view)).collect();
-                Ok(StoredResponse { documents, receipt: receipt.0.clone(), is_incomplete: !complete })
+                let mut viewed = Vec::new();
+                for (at, document) in documents {
+                    let Some(view) = document.view.clone() else { continue };
+                    viewed.push(hash(at));
+                    self.table.put(VIEWS.key((hash(at), name)), VIEWS.encode(&ResponseView { at: at.clone(), view }));
+                }
+                let documents = documents.values().map(|it| (it.stamp.clone(), it.change, None)).collect();
+                Ok(StoredResponse { documents, receipt: receipt.0.clone(), is_incomplete: !complete, viewed })
             }
             Err(RequestError::Refused(problem)) if !is_temporary(problem) => Err(problem.clone()),
             Err(_) => return outcome,
         };
-        self.remember(hash(&(sender, key.as_str())), &Remembered::Response { request: hash(transaction), result });
+        self.remember(name, &Remembered::Response { request: hash(transaction), result });
         outcome
     }
 
@@ -106,6 +125,14 @@ impl Replica {
         self.table.put(AGES.key((now_ms, name)), AGES.encode(&()));
     }
 
+    /// The responses keep their outcomes, so a repeated request still has no second effect.
+    pub(super) fn remove_from_responses(&mut self, at: &Address) -> Result<(), Error> {
+        for (key, _) in self.table.scan(&VIEWS.within(&hash(at)), EVERYTHING)? {
+            self.table.delete(key);
+        }
+        Ok(())
+    }
+
     /// Deletes some expired responses. Returns `true` if there may be more.
     pub(super) fn delete_old_responses(&mut self) -> Result<bool, Error> {
         let now_ms = self.responses.running.now_ms(self.clock.as_ref());
@@ -117,6 +144,9 @@ impl Replica {
             self.responses.oldest_ms = Some(at);
             if !is_old(at) {
                 return Ok(false);
+            }
+            if let Some(Remembered::Response { result: Ok(response), .. }) = stored_value(&self.table, &ROWS, name)? {
+                response.viewed.into_iter().for_each(|document| self.table.delete(VIEWS.key((document, name))));
             }
             self.table.delete(key);
             self.table.delete(ROWS.key(name));

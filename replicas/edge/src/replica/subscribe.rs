@@ -282,6 +282,7 @@ impl Replica {
             return Ok(());
         }
         self.keep_accepted(place)?;
+        self.scrub.has_dropped = true;
         self.changed.insert(place.clone());
         self.forget_document(place)
     }

@@ -5,6 +5,7 @@ mod bases;
 mod conversion;
 pub(crate) mod core;
 mod durability;
+mod erasure;
 mod feed;
 mod forks;
 mod idempotency;

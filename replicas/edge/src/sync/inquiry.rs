@@ -12,7 +12,7 @@ use crate::replica::Replica;
 
 impl Exchange {
     pub(super) async fn ask_for_erasures(&self) -> Result<(), Error> {
-        let erased = self.erased_among(&self.owner.run(|replica| replica.stranded_without_document()).await?).await?;
+        let erased = self.erased_among(&self.owner.run(|replica| replica.copies_without_document()).await?).await?;
         if !erased.is_empty() {
             self.owner.run(move |replica| erased.iter().try_for_each(|at| replica.take_erased(at))).await?;
         }

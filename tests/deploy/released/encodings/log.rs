@@ -2,10 +2,12 @@
 
 use bytes::Bytes;
 use skerry_host::shard::ancestry::Ancestry;
+use skerry_host::shard::catalog::CatalogStep;
 use skerry_host::shard::catalog::change::{CatalogChange, SettingStep};
 use skerry_host::shard::catalog::expiry::Expiry;
 use skerry_host::shard::claims::Claims;
 use skerry_host::shard::format::Format;
+use skerry_host::shard::keys::answer::ErasedViews;
 use skerry_host::shard::keys::attachment::{FileChange, FileState, StoredFile, Upload};
 use skerry_host::shard::keys::erasure::{Erasure, ErasureScope};
 use skerry_host::shard::keys::head::StoredSize;
@@ -19,7 +21,7 @@ use skerry_model::policy::ConflictCount;
 use skerry_model::{CatalogVersion, CollectionName, Epoch, NodeId, Nonce, Scn, VersionId, cbor};
 
 use super::values::{
-    CLUSTER, ORDERS, SCN, TIME_MS, TIMELINE, VERSION, WORK_ID, document, file_store, refused_work, signature,
+    CLUSTER, ORDERS, SCN, TIME_MS, TIMELINE, VERSION, WORK_ID, address, document, file_store, refused_work, signature,
 };
 use super::{Case, decoded};
 
@@ -58,10 +60,17 @@ fn record(name: &str, effect: LogEffect) -> Case {
 
 pub(super) fn steps() -> Vec<(&'static str, SettingStep)> {
     let name: CollectionName = "orders".parse().unwrap();
-    let expiry = Expiry { field: "closed_at".to_owned(), after_seconds: 86_400, timeline: TIMELINE };
+    let expiry =
+        Expiry { field: "closed_at".to_owned(), after_seconds: 86_400, timeline: TIMELINE, is_restored: false };
+    let paused = Some(Expiry { is_restored: true, ..expiry.clone() });
+    let parts = vec![
+        CatalogStep::SetSchema { name: name.clone(), schema: None }.into(),
+        SettingStep::SetExpiry { name: name.clone(), expiry: paused }.into(),
+    ];
     vec![
         ("set-rule", SettingStep::SetRule { name: name.clone(), plugin: Some("orders-rule".parse().unwrap()) }),
         ("remove-rule", SettingStep::SetRule { name: name.clone(), plugin: None }),
+        ("together", SettingStep::Together { name: name.clone(), parts }),
         ("set-expiry", SettingStep::SetExpiry { name: name.clone(), expiry: Some(expiry) }),
         ("remove-expiry", SettingStep::SetExpiry { name, expiry: None }),
         ("set-file-store", SettingStep::SetFileStore(file_store())),
@@ -87,6 +96,10 @@ pub(super) fn effects() -> Vec<(&'static str, RepeatableEffect)> {
         ("list-work", RepeatableEffect::ListWork(vec![listed])),
         ("discard-work", RepeatableEffect::DiscardWork(vec![WORK_ID, Nonce::from_bytes([9; 16])])),
         ("hide-history", RepeatableEffect::HideHistory(erasures)),
+        (
+            "remove-views",
+            RepeatableEffect::RemoveViews(vec![ErasedViews { answer: WORK_ID, documents: [address("1")].into() }]),
+        ),
         ("scrubbed", RepeatableEffect::Scrubbed { node: NodeId::new(2), timeline: TIMELINE, up_to: VERSION }),
         ("file-put-new", file(FileChange::Put(beginning))),
         ("file-put-unnamed", file(FileChange::Put(unnamed))),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use skerry_channel::authority::{Authority, Scope};
+use skerry_channel::authority::{Authority, Scope, Signature};
 use skerry_channel::message::Report;
 use skerry_host::consensus::network::call::{PeerCall, TransactionSender};
 use skerry_host::consensus::network::message::{Contact, Reply, Request, Response};
@@ -65,6 +65,7 @@ fn writes() -> Vec<Case> {
     vec![
         call("write/rights", write(Authority::UnsignedClient { user: None, scope: by_content() })),
         call("write/signature-and-rights", write(signed())),
+        call("write/restore", write(Authority::Restore { signature: Signature::operator(), id: WORK_ID })),
         call("open/writer-and-rights", open),
         call("visit/rights", visit(by_content(), None)),
         call("visit/consumes", visit(Scope::KeyChecked, Some(WORK_ID))),
@@ -78,6 +79,7 @@ fn work_of_leaders() -> Vec<Case> {
         call("no-additions", Request::ReadIndex.into()),
         call("erase/document", erase(ErasureScope::Document)),
         call("erase/history", erase(ErasureScope::History)),
+        call("stalled-jobs", PeerCall::StalledJobs),
         call("store", PeerCall::ProbeStore(Box::new(file_store()))),
     ];
     for (name, effect) in log::effects() {

@@ -61,27 +61,42 @@ impl Step {
     }
 }
 
-pub struct Schedule {
-    pub duty: Duty,
-    pub runs_on: RunsOn,
+struct Schedule {
+    duty: Duty,
+    runs_on: RunsOn,
     /// The time before the first step, and after each round of steps.
-    pub pause: Duration,
+    pause: Duration,
 }
 
-pub enum RunsOn {
+enum RunsOn {
     EveryNode,
     Leader(Arc<Shard>),
 }
 
 #[doc(hidden)]
 impl Node {
-    /// Runs the jobs that `new_job` makes, until the node stops.
+    /// Runs the jobs that `new_job` makes, with a pause before each round of steps, until the node stops.
     pub fn maintain<J: Job + 'static>(
         &self,
-        schedule: Schedule,
+        duty: Duty,
+        pause: Duration,
         new_job: impl Fn() -> J + Send + Sync + 'static,
     ) -> BoxFuture<'static, ()> {
+        let schedule = Schedule { duty, runs_on: RunsOn::EveryNode, pause };
         self.clone().run_jobs(schedule, Box::new(move || Box::new(new_job())))
+    }
+
+    /// Like [`Self::maintain`], but only while this node leads the shard.
+    pub fn maintain_shard<J: Job + 'static>(
+        &self,
+        duty: Duty,
+        shard: &Arc<Shard>,
+        pause: Duration,
+        new_job: impl Fn(Arc<Shard>) -> J + Send + Sync + 'static,
+    ) -> BoxFuture<'static, ()> {
+        let schedule = Schedule { duty, runs_on: RunsOn::Leader(Arc::clone(shard)), pause };
+        let shard = Arc::clone(shard);
+        self.clone().run_jobs(schedule, Box::new(move || Box::new(new_job(Arc::clone(&shard)))))
     }
 
     fn run_jobs(

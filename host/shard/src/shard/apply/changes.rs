@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::shard::log_effect::Note;
 use skerry_channel::refused::WorkFate;
 use skerry_model::problem::Problem;
 use skerry_model::{CollectionId, DocumentKey, Epoch, Nonce, Ordinal, Origin, Scn, VersionId};
@@ -21,6 +20,7 @@ use crate::shard::keys::feed::Tie;
 use crate::shard::keys::intent::{self, StoredIntents};
 use crate::shard::keys::{self, refused, reissued, stranded, suspect};
 use crate::shard::limits::{ANSWERS_FORGOTTEN, KEY_ANSWER_BYTES};
+use crate::shard::log_effect::Note;
 use crate::shard::mistake::{Mistake, SharedMistake};
 use crate::shard::read::{self, StoredHead};
 use crate::shard::record::{Applied, LinkNote};

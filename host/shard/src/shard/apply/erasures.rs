@@ -6,6 +6,7 @@ use skerry_store::{Batch, OrderedStore};
 
 use super::ShardView;
 use crate::shard::finished::FinishedDocument;
+use crate::shard::keys::answer::{self, ErasedViews};
 use crate::shard::keys::ended::{self, Ended};
 use crate::shard::keys::erasure::{self, Erasure, ErasureScope};
 use crate::shard::keys::{fold, reissued, suspect};
@@ -36,6 +37,17 @@ pub(super) fn hide_history(batch: &mut Batch, rows: &dyn OrderedStore, all: &[Er
         if erasure::floor(rows, *collection, key)? < *version && read::head(rows, *collection, key)?.is_some() {
             erasure::write(batch, one);
         }
+    }
+    Ok(())
+}
+
+/// An answer keeps its key and its outcomes, so a repeated request still has no second effect.
+pub(super) fn remove_views(batch: &mut Batch, rows: &dyn OrderedStore, all: &[ErasedViews]) -> Result<(), Error> {
+    for ErasedViews { answer: name, documents } in all {
+        let Some(mut stored) = answer::read::<Error>(rows, *name)? else { continue };
+        let outcomes = stored.result.iter_mut().flat_map(|answer| &mut answer.documents);
+        outcomes.filter(|outcome| documents.contains(&outcome.at)).for_each(|outcome| outcome.view = None);
+        batch.put(answer::key(*name), answer::encode(&stored));
     }
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! Applies the effects of links with other clusters, and of an operator's decisions about edges.
 
-use crate::shard::catalog::change::CatalogChange;
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::policy::EngineKind;
 use skerry_model::{Epoch, Origin, Scn};
 use skerry_store::{Batch, Direction, OrderedStore};
 
+use crate::shard::catalog::change::CatalogChange;
 use crate::shard::catalog::{Catalog, EdgeCommand};
 use crate::shard::keys::link::{self, LinkProgress, PullEffect};
 use crate::shard::keys::{self, automerge, edge_control, head, reapplied, watermark};

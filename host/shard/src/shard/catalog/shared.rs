@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::settings::{CollectionOptions, CollectionSettings};
 use serde::{Deserialize, Serialize};
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
 use skerry_model::automerge_id::Inbox;
@@ -19,6 +18,7 @@ use super::deletions::DeletionReceipt;
 use super::indexes::SharedIndexes;
 use super::links::{Error, LinkStep};
 use super::schemas::SharedSchema;
+use super::settings::{CollectionOptions, CollectionSettings};
 use super::{Catalog, Collection, PLUGINS_MAX, Plugin, PluginVersion};
 use crate::shard::limits::LINKED_CLUSTERS_MAX;
 use crate::shard::mistake::Mistake;

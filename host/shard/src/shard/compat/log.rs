@@ -14,6 +14,7 @@ use skerry_model::{ClusterId, CollectionId, NodeId, Nonce, Timeline, VersionId};
 use crate::shard::catalog::CatalogStep;
 use crate::shard::catalog::change::{CatalogChange, SettingStep};
 use crate::shard::format::Format;
+use crate::shard::keys::answer::ErasedViews;
 use crate::shard::keys::attachment::FileChange;
 use crate::shard::keys::erasure::Erasure;
 use crate::shard::keys::refused::ListedWork;
@@ -34,6 +35,7 @@ pub enum EffectAddition {
     Scrubbed(NodeId, Timeline, VersionId),
     File(Box<FileChange>),
     FileCursor(ClusterId, bool, Bytes),
+    RemoveViews(Vec<ErasedViews>),
 }
 
 impl From<RepeatableEffect> for EffectAddition {
@@ -43,6 +45,7 @@ impl From<RepeatableEffect> for EffectAddition {
             RepeatableEffect::DiscardWork(ids) => Self::DiscardWork(ids),
             RepeatableEffect::HideHistory(erasures) => Self::HideHistory(erasures),
             RepeatableEffect::Scrubbed { node, timeline, up_to } => Self::Scrubbed(node, timeline, up_to),
+            RepeatableEffect::RemoveViews(views) => Self::RemoveViews(views),
             RepeatableEffect::File(change) => Self::File(change),
             RepeatableEffect::FileCursor { cluster, is_pull, position } => Self::FileCursor(cluster, is_pull, position),
         }
@@ -59,6 +62,7 @@ impl EffectAddition {
             Self::DiscardWork(ids) => RepeatableEffect::DiscardWork(ids),
             Self::HideHistory(erasures) => RepeatableEffect::HideHistory(erasures),
             Self::Scrubbed(node, timeline, up_to) => RepeatableEffect::Scrubbed { node, timeline, up_to },
+            Self::RemoveViews(views) => RepeatableEffect::RemoveViews(views),
             Self::File(change) => RepeatableEffect::File(change),
             Self::FileCursor(cluster, is_pull, position) => RepeatableEffect::FileCursor { cluster, is_pull, position },
         })

@@ -1,9 +1,12 @@
 //! The answers to requests that may be sent again. Each has two rows: the answer under its key, and an entry in an index
 //! by age. One more row counts them.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
 use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::Address;
 use skerry_model::{Nonce, Scn};
 use skerry_store::{KeyRange, OrderedStore};
 
@@ -25,6 +28,14 @@ impl StoredAnswer {
     }
 }
 
+/// The documents whose content a stored answer must lose.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize_tuple, Deserialize_tuple)]
+pub struct ErasedViews {
+    pub answer: Nonce,
+    pub documents: BTreeSet<Address>,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize_tuple, Deserialize_tuple)]
 pub struct AnswerTally {
     /// How much all answers count towards [`KEYS_MAX`](crate::shard::limits::KEYS_MAX).
@@ -36,6 +47,11 @@ pub struct AnswerTally {
 #[must_use]
 pub fn key(name: Nonce) -> Bytes {
     [&[RowKind::Answer as u8][..], name.as_bytes()].concat().into()
+}
+
+pub(super) fn decode_key(key: &[u8]) -> Result<Nonce, Unreadable> {
+    let name = key.get(1..).and_then(|name| name.try_into().ok());
+    name.map(Nonce::from_bytes).ok_or_else(|| super::malformed("answer", key))
 }
 
 #[must_use]

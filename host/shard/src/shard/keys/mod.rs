@@ -19,6 +19,8 @@ pub mod catalog;
 pub mod change;
 pub(crate) mod compact;
 pub mod conflict;
+#[doc(hidden)]
+pub mod copies;
 pub mod decision;
 pub mod edge;
 pub mod edge_control;
@@ -48,8 +50,8 @@ pub mod tombstone;
 pub mod version;
 pub mod watermark;
 
-/// The first byte of each kind's keys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The first byte of each kind's keys. [`copies`] says which kinds hold the content of documents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::FromRepr, strum::VariantArray)]
 #[repr(u8)]
 pub(super) enum RowKind {
     Header = 0x00,

@@ -40,7 +40,7 @@ pub fn was_listed(rows: &dyn OrderedStore, claimant: ClusterId, id: &DocumentId)
     Ok(rows.get(&listed_key(claimant, id))?.is_some())
 }
 
-fn decode(row: &[u8]) -> Result<(DocumentId, StrandedDocument), Error> {
+pub(super) fn decode(row: &[u8]) -> Result<(DocumentId, StrandedDocument), Error> {
     Ok(super::decode("suspect document", row)?)
 }
 

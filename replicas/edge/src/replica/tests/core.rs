@@ -184,6 +184,15 @@ impl Core {
         self.documents.get_mut(&place).unwrap().epoch = ended.next();
     }
 
+    pub(crate) fn erase(&mut self, key: &str) {
+        let place = (CollectionId::new(1), key.parse().unwrap());
+        self.documents.remove(&place);
+        self.commit(place.clone(), self.scratch(&place), Delta::default());
+        let erased = self.documents.get_mut(&place).unwrap();
+        erased.epoch = Epoch::ERASED;
+        erased.log.clear();
+    }
+
     pub(crate) fn welcome(&self, hello: &Hello) -> Welcome {
         let confirmed = |shard: u16| {
             let known = self.watermarks.get(&(hello.replica.clone(), ShardId::new(shard)));

@@ -59,11 +59,6 @@ excuses! {
 
     TornWithoutReport: Bug("`recover` keeps a part of a transaction, and does not report it"),
     RepeatIsNotMarked: Bug("a stored response lacks `Idempotent-Replayed` if a leader fails during the repeated request"),
-    RestoreForgetsExpiry: Bug("a deleted collection is restored without its expiry"),
-    RepeatedRestoreForgetsSettings: Bug("an interrupted restore of a deleted collection continues without its rule, schema and indexes"),
-    RestoreSuspendsChecks: Bug("while a deleted collection is restored, writers pass without its rule and schema"),
-    EdgeResponseKeepsErased: Bug("an edge keeps erased content in the response under an idempotency key"),
-    EdgeKeepsErasedChange: Bug("an edge keeps its acknowledged change to an erased document after the sync that clears its status"),
     ErasureMissesUnknownObject: Bug("an erasure misses the object of a broken upload, or of one whose row the core has lost"),
     ErasureMissesDeletedCollection: Bug("an erasure misses the copies from before its collection was deleted and restored"),
     DeletedCollectionDropsErasure: Bug("an erased key takes writes again after its collection was deleted and restored"),

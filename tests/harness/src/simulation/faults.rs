@@ -96,10 +96,12 @@ pub enum FaultKind {
     ClaimChanged,
     /// The office applied refused work.
     WorkApplied,
+    /// The clusters had the format of the previous release, and were allowed to raise it.
+    Upgrade,
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 49] = [
+    pub const ALL: [Self; 50] = [
         Self::CutOff,
         Self::Lost,
         Self::Repeated,
@@ -149,6 +151,7 @@ impl FaultKind {
         Self::SharedEpoch,
         Self::ClaimChanged,
         Self::WorkApplied,
+        Self::Upgrade,
     ];
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use skerry_host::node::Reads;
+use skerry_host::shard::format::Format;
 
 use super::features::{Feature, Features};
 use super::restore::Restored;
@@ -13,6 +14,8 @@ use crate::checkers::excuse::{Excuse, Findings};
 
 /// The share of the clusters that read under leases, as the product does by default.
 const LEASES: f64 = 0.8;
+/// The share of the worlds that begin with the format of the previous release.
+const UPGRADES: f64 = 0.25;
 
 /// Changes to the worlds of all seeds.
 #[derive(Debug, Clone, Default)]
@@ -32,6 +35,8 @@ pub fn run_seed(seed: u64, overrides: &Overrides) -> Result<Report, Box<Failure>
     tracing::info!(?features, "a world begins");
     let findings = Findings::without(overrides.withdrawn.clone());
     let company = Company::new(features.clone(), findings.clone());
+    let is_upgraded = StdRng::seed_from_u64(seed ^ 0xf0a7).random_bool(UPGRADES);
+    company.hold_format(is_upgraded.then_some(Format::SELECTORS));
     let complete = |setup: Setup| {
         let mut random = StdRng::seed_from_u64(setup.seed ^ 0x5eed);
         Setup {

@@ -33,8 +33,6 @@ pub(crate) enum Writer {
 pub(crate) enum Checks {
     #[default]
     InForce,
-    /// It lacks its rule or its schema while a restore is open.
-    Suspended,
     /// The operator has not set them yet.
     Missing,
 }
@@ -175,7 +173,6 @@ impl JobLedger {
     fn judge_unchecked(&self, checks: Checks, wrong: &str) {
         match checks {
             Checks::InForce => self.findings.fail(wrong),
-            Checks::Suspended => self.findings.excuse(Excuse::RestoreSuspendsChecks, wrong, "a restore is open"),
             Checks::Missing => {}
         }
     }

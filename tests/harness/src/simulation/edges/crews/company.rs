@@ -12,6 +12,8 @@ use serde_json::{Map, Value};
 use skerry_api::access::{Principal, Proof, UserProof};
 use skerry_channel::rights::Rights;
 use skerry_channel::user::User;
+use skerry_host::membership::MembershipService;
+use skerry_host::shard::format::Format;
 use skerry_model::document::View;
 use skerry_model::request::Address;
 use skerry_model::{CollectionName, Nonce, Origin};
@@ -62,6 +64,9 @@ pub(in crate::simulation) struct Books {
     pub(in crate::simulation) keeps_collection: bool,
     /// Whether a core is lost, and the ledger does not know yet what has survived.
     pub(super) is_losing: bool,
+    pub(super) is_format_held: bool,
+    /// While the operator restores the deleted jobs: the number of losses before that.
+    pub(super) restore_began: Option<u32>,
     /// The team of each device's user, by the name of the device.
     pub(super) teams: BTreeMap<String, &'static str>,
     /// For each device, the first write after it has caught up with the last loss or its last move. [`Mark::MAX`] until then.
@@ -93,6 +98,12 @@ impl Company {
 
     pub(in crate::simulation) fn may_delete_collection(&self) -> bool {
         self.has(Feature::CollectionRestore) && !self.books().keeps_collection
+    }
+
+    /// Keeps all clusters of this world at a format. `None` lets it rise.
+    pub(in crate::simulation) fn hold_format(&self, format: Option<Format>) {
+        self.books().is_format_held = format.is_some();
+        MembershipService::hold_format_on_this_thread(format);
     }
 
     pub(super) fn keys(&self) -> BTreeSet<String> {

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use memchr::memmem;
 use skerry_api::client;
 use skerry_api::lifecycle::{Holder, RemainingCopy};
 use skerry_model::problem::ProblemKind;
@@ -18,13 +17,10 @@ use super::watch::content;
 use crate::checkers::excuse::Excuse;
 use crate::checkers::jobs::files::FileEntry;
 use crate::checkers::jobs::{Erasure, marker, marks_in};
+use crate::shows_text;
 
 /// How long an edge may take to delete its files after it has got an erasure.
 const DELETION_TIME: Duration = Duration::from_secs(2);
-/// The first byte in the key of an edge's response under an idempotency key.
-const RESPONSE_ROW: u8 = 0x48;
-/// The first byte in the key of an edge's own change that is not stranded. At rest, the core has acknowledged all of them.
-const CHANGE_ROW: u8 = 0x44;
 
 /// How much of a row a failure shows.
 const CONTENT_CHARS_MAX: usize = 1_000;
@@ -82,11 +78,7 @@ impl World {
             let is_of_job = |(row, value): &Row| has_marker(row, key) || has_marker(value, key);
             for (row, value) in rows(disk).into_iter().filter(is_of_job) {
                 let subject = format!("the row {:02x} of {name} with job {key}", row[0]);
-                let excuse = if kind == Holder::Edge && row[0] == RESPONSE_ROW {
-                    Excuse::EdgeResponseKeepsErased
-                } else if kind == Holder::Edge && row[0] == CHANGE_ROW {
-                    Excuse::EdgeKeepsErasedChange
-                } else if company.books().ledger.is_of_deleted_collection(key, &marks_in(&value)) {
+                let excuse = if company.books().ledger.is_of_deleted_collection(key, &marks_in(&value)) {
                     Excuse::ErasureMissesDeletedCollection
                 } else {
                     let content = format!("{row:?}: {:.CONTENT_CHARS_MAX$}", format!("{value:?}"));
@@ -139,7 +131,7 @@ async fn status(desk: &Desk, erased: &[String]) -> Result<Named, client::Error> 
 }
 
 fn has_marker(bytes: &Bytes, job: &str) -> bool {
-    memmem::find(bytes, marker(job).as_bytes()).is_some()
+    shows_text(bytes, &marker(job))
 }
 
 /// All rows on a disk, of any kind.

@@ -40,6 +40,7 @@ use crate::checkers::jobs::Mark;
 
 /// The chances that something begins in a tick.
 const CLAIM_CHANCE: f64 = 0.000_4;
+const UPGRADE_CHANCE: f64 = 0.000_4;
 const DEVICE_CHANCE: f64 = 0.012;
 const OFFICE_CHANCE: f64 = 0.02;
 const OPERATOR_CHANCE: f64 = 0.002;
@@ -120,6 +121,11 @@ impl Crew {
                 technicians::work(device, &self.company, self.random.random());
             }
         }
+        let is_format_held = self.company.books().is_format_held;
+        if is_format_held && self.random.random_bool(UPGRADE_CHANCE) {
+            self.company.hold_format(None);
+            counts.add(FaultKind::Upgrade);
+        }
         if self.random.random_bool(OFFICE_CHANCE / self.rarity) {
             let seed = self.random.random();
             self.terminal.spawn(self.desk(seed).work());
@@ -140,6 +146,7 @@ impl Crew {
     }
 
     pub(super) fn calm(&mut self) {
+        self.company.hold_format(None);
         self.storm.end(&mut self.devices);
     }
 

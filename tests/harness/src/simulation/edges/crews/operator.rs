@@ -13,6 +13,7 @@ use skerry_api::cli::transfer::{self, undo};
 use skerry_api::client::{self, Client};
 use skerry_api::lifecycle::ExpiryRule;
 use skerry_host::cli::collection_restore::{self, Past, Surroundings, Wanted};
+use skerry_host::shard::format::Format;
 use skerry_model::PluginName;
 use skerry_model::index::IndexDefinition;
 use skerry_model::policy::Policy;
@@ -244,26 +245,28 @@ impl Desk {
         Moment(time.expect("it is near").to_string())
     }
 
-    /// Returns the number of the attempt that has finished the restore.
-    async fn restore(&self, client: &Client, moment: &Moment) -> Option<usize> {
+    async fn restore(&self, client: &Client, moment: &Moment) {
         let random = SimulatedRandom::new(StdRng::seed_from_u64(self.random().random()));
         let surroundings = Surroundings { client, output: Output::traced(), random: &random };
         let wanted = Wanted { names: vec![collection(JOBS)], into: None, is_preview: false };
-        for attempt in 1..=ATTEMPTS {
+        for _ in 0..ATTEMPTS {
             let past = Past { client, moment: Some(moment.clone()) };
             let restored = Box::pin(collection_restore::restore(surroundings, &wanted, past)).await;
             tracing::info!(?moment, ?restored, "the operator restores the jobs");
             if restored.is_ok() {
-                return Some(attempt);
+                return;
             }
             sleep(PAUSE).await;
         }
-        None
     }
 
     /// Deletes the collection by mistake. If it cannot be restored, the operator creates it anew.
     async fn delete_and_restore(&self, client: &Client) {
         let name = &collection(JOBS);
+        // Before the upgrade, the restore warns that the settings come one by one.
+        if !client.cluster().await.is_ok_and(|cluster| cluster.format == Format::newest().to_string()) {
+            return;
+        }
         let Ok(before) = self.set_up(client).await.and(self.settings(client).await) else { return };
         let surely_restored_ms = self.company.books().now_ms;
         sleep(CLOCKS_APART).await;
@@ -273,21 +276,17 @@ impl Desk {
         let deleted = client.delete_collection(name).await;
         tracing::info!(?deleted, "the operator deletes the jobs");
         self.company.books().ledger.allow_removal_of_files(surely_restored_ms);
-        if deleted.is_ok()
-            && let Some(attempt) = self.restore(client, &moment).await
-            && let Ok(after) = self.settings(client).await
-            && after != before
-            && !self.has_met_loss()
-        {
-            let evidence = format!("it had {before:?}, and has {after:?}");
-            let subject = format!("the jobs at {moment:?}");
-            let has_same_spec = after.spec == before.spec;
-            if after == (Settings { expiry: None, ..before }) {
-                self.company.findings.excuse(Excuse::RestoreForgetsExpiry, subject, evidence);
-            } else if has_same_spec && attempt > 1 {
-                self.company.findings.excuse(Excuse::RepeatedRestoreForgetsSettings, subject, evidence);
-            } else {
-                self.company.findings.fail(format!("a restored collection has other settings: {evidence}"));
+        if deleted.is_ok() {
+            let losses = self.company.books().ledger.losses;
+            self.company.books().restore_began = Some(losses).filter(|_| !self.has_met_loss());
+            self.restore(client, &moment).await;
+            self.company.books().restore_began = None;
+            // Also an interrupted restore has all settings, if it has created the collection.
+            if let Ok(after) = self.settings(client).await
+                && after != before
+                && !self.has_met_loss()
+            {
+                self.company.findings.fail(format!("the jobs had {before:?}, and are restored with {after:?}"));
             }
         }
         for _ in 0..ATTEMPTS {

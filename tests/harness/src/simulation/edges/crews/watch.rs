@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use memchr::memmem;
 use serde_json::Value;
 use skerry_host::node::{Node, Shard};
+use skerry_host::shard::format::Format;
 use skerry_host::shard::keys::attachment;
 use skerry_host::shard::keys::head::Head;
 use skerry_host::shard::read::{self, VersionedView};
@@ -68,11 +69,11 @@ impl ShardWatch {
         let catalog = shard.state.catalog();
         let present = catalog.collection(&name);
         let has_schema = present.is_some_and(|it| it.schema.text.is_some()) || !company.has(Feature::Schema);
-        let checks = match catalog.rule(&name).is_some() && has_schema {
-            true => Checks::InForce,
-            false if catalog.restores.open().contains_key(&name) => Checks::Suspended,
-            false => Checks::Missing,
-        };
+        let checks = if catalog.rule(&name).is_some() && has_schema { Checks::InForce } else { Checks::Missing };
+        let is_new = present.is_some_and(|it| Some(it.id) != self.collection);
+        if is_new && checks == Checks::Missing && catalog.format == Format::newest() && is_restoring(company) {
+            company.findings.fail(format!("shard {} has the restored jobs without their rule or schema", shard.id));
+        }
         // A version of this tick may be from before the settings, or from the collection that has just been deleted.
         let earlier = std::mem::replace(&mut self.checks, checks);
         let checks = if earlier == Checks::InForce { checks } else { earlier };
@@ -292,4 +293,10 @@ impl World {
             }
         }
     }
+}
+
+/// Whether only the restore can have created the collection of the jobs. A loss can bring an earlier one back.
+fn is_restoring(company: &Company) -> bool {
+    let books = company.books();
+    books.restore_began == Some(books.ledger.losses) && !books.is_losing
 }

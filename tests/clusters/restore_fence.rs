@@ -246,3 +246,26 @@ fn a_restore_names_the_old_settings_that_an_existing_collection_lacks() {
     let warning = String::from_utf8(warning).unwrap();
     assert!(warning.contains("lacks these old ones: schema, write rule\n"), "{warning}");
 }
+
+#[test]
+fn collections_bring_their_plugins_from_the_archive_into_a_fresh_cluster() {
+    let old = Cluster::start(BINARIES, 1, 1);
+    with_every_setting(&old);
+    let resolver = old.folder().join("resolver.wasm");
+    std::fs::write(&resolver, skerry_tests::ASKING_RESOLVER).unwrap();
+    old.cli(&["plugin", "deploy", "asking", resolver.to_str().unwrap()]).unwrap();
+    for name in ["items", "parts"] {
+        create(&old.url(0), name, "plugin:asking");
+        assert_eq!(write(&old.url(0), "PUT", name, "1", &json!({ "name": name })), 201);
+    }
+    let backup = format!("file://{}", old.folder().join("backup").display());
+    old.cli(&["backup", "create", "--to", &backup]).unwrap();
+
+    let fresh = Cluster::start(BINARIES, 1, 2);
+    fresh.cli(&["restore", "--collection", "items,parts,orders", "--from", &backup, "--at", "end"]).unwrap();
+    for name in ["items", "parts"] {
+        assert_eq!(read(&fresh.url(0), name, "1"), Some(json!({ "name": name })));
+        assert!(fresh.cli(&["collection", "show", name]).unwrap().contains("plugin:asking"));
+    }
+    check_in_force(&fresh.url(0));
+}

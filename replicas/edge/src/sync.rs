@@ -377,6 +377,10 @@ impl Exchange {
         match self.core.component(name, &digest).await {
             Ok(component) => {
                 let known = self.owner.run(|replica| Ok(replica.reader().known())).await?;
+                // The subscription may grow offline, so the edge keeps the other plugins too. Their first use compiles them.
+                if !known.runs(digest) {
+                    return self.keep_component(digest, component).await;
+                }
                 let of_rule = known.rules().iter().find(|rule| rule.digest == digest).map(|rule| &*rule.profile);
                 let profile = of_rule.unwrap_or_else(|| profile_of(digest, known.collections().map(Arc::as_ref)));
                 self.store_component(digest, profile, component).await
@@ -404,6 +408,10 @@ impl Exchange {
             Ok(Err(reason)) => tracing::error!(%digest, reason, "a plugin cannot be used at this edge"),
             Err(_stopping) => return Ok(Err("the edge is stopping".to_owned())),
         }
+        self.keep_component(digest, component).await
+    }
+
+    async fn keep_component(&self, digest: PluginDigest, component: Bytes) -> Result<Result<(), String>, Error> {
         let taken = self.owner.run(move |replica| Ok(replica.take_component(digest, &component))).await?;
         Ok(if taken { Ok(()) } else { Err("its bytes do not match its digest".to_owned()) })
     }

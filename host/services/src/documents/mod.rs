@@ -10,6 +10,7 @@ pub mod history;
 pub(crate) mod latches;
 pub mod limits;
 pub(crate) mod locks;
+pub(crate) mod moment;
 mod pages;
 mod queues;
 mod recent;

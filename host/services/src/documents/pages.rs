@@ -5,12 +5,13 @@ use std::fmt;
 use std::str::FromStr;
 
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::request::{Consistency, Listed, Page, SCAN_BYTES_TARGET, Scan};
+use skerry_model::request::{Listed, Page, SCAN_BYTES_TARGET, Scan};
 use skerry_model::{CollectionId, CollectionName, DocumentKey, Scn, Timeline, VersionId};
 use skerry_store::{Direction, ShardStore};
 
 use super::DocumentService;
-use super::requests::{NOW, check_horizon, collection_at};
+use super::moment::ReadMoment;
+use super::requests::{check_horizon, collection_at};
 use crate::documents::limits::SCAN_STEP;
 use crate::env::executor::compute;
 use crate::evaluate::{etag, storage_problem};
@@ -22,29 +23,26 @@ use crate::shard::read::{self, Deleted, StoredHead, VersionedView};
 impl DocumentService {
     pub(crate) async fn page(&self, name: &CollectionName, scan: &Scan) -> Result<Page, Problem> {
         let cursor = scan.cursor.as_deref().map(str::parse::<Cursor>).transpose()?;
-        let (after, mut continued) = cursor.map_or((None, None), |cursor| (Some(cursor.after), cursor.as_of));
-        let is_present = after.is_none() && scan.consistency == Consistency::Linearizable;
-        if is_present {
-            continued = Some(self.node.present_cut().await?);
-        } else if after.is_none() && matches!(&scan.consistency, Consistency::AsOf(moment) if moment.0 == NOW) {
-            continued = Some(self.node.present_scn().await?);
-        }
-        let mut as_of = continued;
-        for shard in self.node.shards().iter().filter(|_| !is_present) {
-            match continued {
-                // All pages show the same moment as the first one.
-                Some(scn) => self.reach_moment(shard, scn, |horizon| horizon.deleted).await?,
-                None => as_of = self.be_as_fresh_as(shard, &scan.consistency, None).await?.map(|version| version.scn),
+        let (after, continued) = cursor.map_or((None, None), |cursor| (Some(cursor.after), cursor.as_of));
+        let moment = match continued {
+            // All pages show the same moment as the first one.
+            Some(scn) => {
+                for shard in self.node.shards() {
+                    self.reach_moment(shard, scn, |horizon| horizon.deleted).await?;
+                }
+                ReadMoment::Fixed(scn)
             }
-        }
+            None if after.is_some() => self.be_all_as_fresh_as(&scan.consistency).await?,
+            None => self.first_moment(&scan.consistency).await?,
+        };
         // The position of a version within its SCN means nothing in other shards.
-        let as_of = as_of.map(VersionId::last_of);
+        let as_of = moment.scn().map(VersionId::last_of);
         let shard = self.node.catalog_shard();
         let (catalog, rows) = (shard.state.catalog(), shard.state.store());
         if let Some(known) = catalog.collection(name) {
             catalog.links.check_read(name, known, self.node.timeline())?;
         }
-        let collection = match as_of.filter(|_| !is_present) {
+        let collection = match moment.fixed().map(VersionId::last_of) {
             None => known(&catalog, name)?.id,
             Some(version) => collection_at(&rows, &catalog, name, version)?.id,
         };

@@ -167,8 +167,12 @@ impl LinkService {
         let removed = catalog.links.members.iter().filter(|(_, it)| it.description.name == *name && !it.is_linked());
         let removed: Vec<_> = removed.filter(|(id, _)| **id != self.own_id()).collect();
         if removed.is_empty() {
-            let detail =
-                format!("{name} is no removed cluster: only a cluster is retired, after `skerry replica remove`");
+            let candidates = catalog.links.members.values().filter(|it| !it.is_linked() && !it.is_retired());
+            let names = Vec::from_iter(candidates.map(|it| it.description.name.as_str())).join(", ");
+            let names = if names.is_empty() { "none" } else { &names };
+            let detail = format!(
+                "{name} is no removed cluster: only a cluster is retired, after `skerry replica remove`. Removed, and not retired: {names}"
+            );
             return Err(Problem::new(ProblemKind::Refused, detail));
         }
         catalog.links.others().try_for_each(|(_, other, _)| check_knows_retirement(other, name))?;

@@ -25,6 +25,7 @@ use skerry_model::request::{Consistency, Moment};
 use skerry_model::{CollectionId, CollectionName, Scn, VersionId};
 use skerry_query::{Answer, IndexList, Query};
 
+use crate::documents::moment::ReadMoment;
 use self::limits::QUERY_ATTEMPTS_MAX;
 use crate::documents::DocumentService;
 use crate::documents::requests::{NOW, collection_at};
@@ -92,16 +93,16 @@ impl QueryService {
     async fn answer(&self, query: Query, consistency: Option<Consistency>) -> Result<Answer, Problem> {
         for _ in 0..QUERY_ATTEMPTS_MAX {
             let was_whole = self.is_whole(query.collection());
-            let (moment, is_past) = self.moment(&query, consistency.as_ref()).await?;
-            let collection = self.collection(query.collection(), moment.filter(|_| is_past))?;
-            let reader = match self.read(query.clone(), collection, moment).await {
-                Err(problem) if problem.kind == ProblemKind::PastHorizon && !is_past => continue,
+            let moment = self.moment(&query, consistency.as_ref()).await?;
+            let collection = self.collection(query.collection(), moment.fixed())?;
+            let reader = match self.read(query.clone(), collection, moment.scn()).await {
+                Err(problem) if problem.kind == ProblemKind::PastHorizon && moment.fixed().is_none() => continue,
                 read => read?,
             };
             let exists =
                 |id| self.node.shards().iter().all(|shard| shard.state.catalog().index(collection, id).is_some());
             if reader.used_indexes().all(exists) {
-                let moment = moment.map(|scn| format!("{}.{scn}", self.node.timeline()));
+                let moment = moment.scn().map(|scn| format!("{}.{scn}", self.node.timeline()));
                 return Ok(reader.finish_as(was_whole && self.is_whole(query.collection()), moment.as_deref()));
             }
         }
@@ -111,24 +112,16 @@ impl QueryService {
         ))
     }
 
-    /// Waits until all shards are fresh enough for a query. Returns the SCN that the query reads, and whether the request has fixed
-    /// that SCN by `as_of` or by a cursor. Without an SCN, each shard shows its newest versions.
-    async fn moment(&self, query: &Query, consistency: Option<&Consistency>) -> Result<(Option<Scn>, bool), Problem> {
-        let shards = self.node.shards();
-        let scn = match (query.moment(), consistency) {
-            (Some(moment), _) => self.node.session_scn(&Moment(moment.to_owned()), "the moment of the cursor")?,
-            (None, None) => return Ok((Some(self.node.last_cut()), false)),
-            (None, Some(Consistency::Linearizable)) => return Ok((Some(self.node.present_cut().await?), false)),
-            (None, Some(Consistency::AsOf(moment))) if moment.0 == NOW => Box::pin(self.node.present_scn()).await?,
-            (None, Some(consistency)) => {
-                let waits: Vec<_> =
-                    shards.iter().map(|shard| self.documents.be_as_fresh_as(shard, consistency, None)).collect();
-                let as_of = try_join_all(waits).await?.pop().flatten();
-                return Ok((as_of.map(|version| version.scn), as_of.is_some()));
+    /// Waits until all shards are fresh enough for a query.
+    async fn moment(&self, query: &Query, consistency: Option<&Consistency>) -> Result<ReadMoment, Problem> {
+        match (query.moment(), consistency) {
+            (Some(moment), _) => {
+                let scn = self.node.session_scn(&Moment(moment.to_owned()), "the moment of the cursor")?;
+                self.documents.await_moment(scn).await
             }
-        };
-        let waits: Vec<_> = shards.iter().map(|shard| self.node.await_scn(shard, scn)).collect();
-        try_join_all(waits).await.map(|_| (Some(scn), true))
+            (None, None) => Ok(ReadMoment::Present(self.node.last_cut())),
+            (None, Some(consistency)) => self.documents.first_moment(consistency).await,
+        }
     }
 
     /// `false` while a linked cluster's transactions arrive in pieces.

@@ -40,3 +40,25 @@ impl Allowance {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use serde_json::json;
+    use skerry_query::Find;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_an_aggregation_ends_at_the_time_limit() {
+        let allowance = |find: Find| Allowance::new(&Query::new(&"orders".parse().unwrap(), &find).unwrap());
+        let mut count = allowance(Find::matching(json!({ "paid": true })).count());
+        let mut page = allowance(Find::matching(json!({ "paid": true })));
+        tokio::time::advance(AGGREGATION_TIME_MAX).await;
+        assert_eq!(count.check(0).await, Ok(()));
+        tokio::time::advance(Duration::from_millis(1)).await;
+        assert_eq!(count.check(0).await.unwrap_err().kind, ProblemKind::QueryTooCostly);
+        assert_eq!(page.check(0).await, Ok(()));
+    }
+}

@@ -67,13 +67,16 @@ impl Rights {
     /// The same query, among the documents that can be read.
     #[must_use]
     pub fn restrict(&self, query: &Query, engine: EngineKind) -> Query {
-        let readable = self.selection();
-        let Some(scopes) = readable.scopes() else { return query.clone() };
+        let plain = Selection::from(self.readable());
+        let Some(plain) = plain.scopes() else { return query.clone() };
         let applies = |scope: &&Scope| {
             scope.entry.collection == *query.collection() && (engine.takes_selectors() || scope.selector.is_empty())
         };
-        query
-            .within(&Vec::from_iter(scopes.iter().filter(applies).map(|scope| (&*scope.entry.prefix, &scope.selector))))
+        // Each query asks this, and a selection compares all its scopes with each other.
+        let scopes = plain.iter().chain(self.scopes(READERS)).filter(applies).cloned().collect();
+        let readable = Selection::only(scopes).expect("there are no more rights than a subscription may have entries");
+        let scopes = readable.scopes().unwrap_or_default();
+        query.within(&Vec::from_iter(scopes.iter().map(|scope| (&*scope.entry.prefix, &scope.selector))))
     }
 
     #[must_use]

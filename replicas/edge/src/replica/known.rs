@@ -114,6 +114,16 @@ impl ClusterView {
         of_policies.chain(self.rules().iter().map(|rule| (&rule.plugin, rule.digest)))
     }
 
+    /// Whether a collection of the subscription has this plugin as its policy or its write rule.
+    pub(crate) fn runs(&self, digest: PluginDigest) -> bool {
+        let selection = self.selection();
+        let is_held = |name: &CollectionName| {
+            selection.scopes().is_none_or(|scopes| scopes.iter().any(|scope| scope.entry.collection == *name))
+        };
+        self.collections().any(|collection| collection.plugin == Some(digest) && is_held(&collection.name))
+            || self.rules().iter().any(|rule| rule.digest == digest && is_held(&rule.collection))
+    }
+
     pub(super) fn may_write_in(&self, collection: &CollectionName) -> bool {
         self.may.as_ref().is_none_or(|may| may.allow_writes_in(collection))
     }

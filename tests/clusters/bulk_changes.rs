@@ -131,3 +131,17 @@ fn a_patch_from_a_table_keeps_digits_as_text_where_the_documents_do() {
     shop.import("key,zip,n\n17,24939,5\n", &["--patch"]);
     assert_eq!(shop.all("goods")["17"], json!({ "key": "17", "zip": "24939", "n": 5 }));
 }
+
+#[test]
+fn an_undo_works_after_a_restore_of_the_cluster() {
+    let mut shop = Shop::start(&[], 4);
+    let expected = shop.0.cli(&["export", "goods"]).unwrap();
+    let archive = format!("file://{}", shop.0.folder().join("archive").display());
+    shop.0.cli(&["backup", "archive", &archive]).unwrap();
+    let patched = shop.run(&["bulk", "patch", "goods", "{}", r#"{"n": 0}"#]);
+    shop.0.cli(&["restore-point", "create", "patched"]).unwrap();
+    shop.0.kill(0);
+    let (_node, url) = crate::restore::restored(&shop.0, &archive, "end", &[]);
+    shop.0.cli_through(&url, &["undo", id(&patched)]).unwrap();
+    assert_eq!(shop.0.cli_through(&url, &["export", "goods"]).unwrap(), expected);
+}

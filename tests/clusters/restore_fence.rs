@@ -210,7 +210,7 @@ fn only_the_writes_of_an_open_restore_pass_the_rule_and_the_schema() {
     let home = &mesh.cities[0];
     let url = mesh.url(0);
     let scn = with_every_setting(home);
-    let mut before = settings(&url).unwrap();
+    let before = settings(&url).unwrap();
     home.cli(&["collection", "delete", "orders", "--yes"]).unwrap();
     let begin = format!("{url}/v1/collections/orders/settings?restore={:032}", 1);
     assert_eq!(http(&begin, "PUT", Some(&before)).unwrap().0, 204);
@@ -229,8 +229,6 @@ fn only_the_writes_of_an_open_restore_pass_the_rule_and_the_schema() {
     assert_eq!(put_in_restore(1), 422);
     assert_eq!(read(&url, "orders", "forced"), None);
     until("the link", || read(&mesh.url(1), "orders", "old"));
-    // Only the home deletes expired documents.
-    before.as_object_mut().unwrap().remove("expiry");
     until("the settings", || settings(&mesh.url(1)).filter(|linked| *linked == before));
 }
 

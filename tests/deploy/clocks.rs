@@ -4,7 +4,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use skerry_tests::processes::{Binaries, Edge, until};
+use skerry_api::cli::utc;
+use skerry_model::env::{Clock as _, SystemClock};
+use skerry_tests::processes::{Binaries, Cluster, Edge, until};
+use skerry_tls::Trust;
 
 use super::certificates::Certificates;
 use super::enrolment::write;
@@ -94,4 +97,23 @@ fn a_node_names_its_expired_certificate_with_faketime() {
     guarded.cluster.start_node(0);
     let node = guarded.cluster.node(0);
     assert!(!node.ended() && node.said().contains("node-1.pem has expired"), "{}", node.said());
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_clock_that_is_a_year_ahead_expires_nothing_until_it_is_confirmed_with_faketime() {
+    let mut guarded =
+        Guarded::of(Cluster::start_with(BINARIES, 1, 1, &["--http-plain", "--history", "2"]), Trust::Nobody);
+    let order = format!(r#"{{"at": "{}"}}"#, utc(SystemClock.now_ms().try_into().unwrap()));
+    guarded.operator(&["put", "items", "order", &order]).unwrap();
+    guarded.operator(&["collection", "set-expiry", "items", "--field", "at", "--after", "90d"]).unwrap();
+    guarded.cluster.kill(0);
+    set_clock(&mut guarded, "+365d");
+    guarded.cluster.start_node(0);
+    until("the gap", || guarded.operator(&["status"]).ok().filter(|status| status.contains("confirm-clock")));
+    guarded.operator(&["put", "items", "old", r#"{"at": "2001-01-01T00:00:00Z"}"#]).unwrap();
+    until("the expiry to run", || guarded.operator(&["get", "items", "old"]).err());
+    guarded.operator(&["get", "items", "order"]).unwrap();
+    guarded.operator(&["cluster", "confirm-clock"]).unwrap();
+    until("the order to expire", || guarded.operator(&["get", "items", "order"]).err());
 }

@@ -67,6 +67,8 @@ PUT    /v1/issuers/none                                 admin
 DELETE /v1/issuers/none                                 admin
 GET    /v1/cluster/hot                                  admin
 GET    /v1/cluster/maintenance                          monitor
+GET    /v1/cluster/clock                                monitor
+POST   /v1/cluster/clock/confirmation                   admin
 POST   /v1/cluster/members/9                            admin
 DELETE /v1/cluster/members/9                            admin
 POST   /v1/cluster/members/9/drain                      admin
@@ -84,6 +86,7 @@ POST   /v1/collections/items/rule/dry-run               admin
 GET    /v1/collections/items/expiry                     read:items
 PUT    /v1/collections/items/expiry                     admin
 DELETE /v1/collections/items/expiry                     admin
+GET    /v1/collections/items/erased                     read:items
 GET    /v1/collections/items/size                       monitor
 POST   /v1/collections/items/erase                      admin
 POST   /v1/collections/items/erase-history              admin
@@ -114,6 +117,9 @@ POST   /v1/console/ticket                               any
 POST   /v1/console/session                              -
 GET    /v1/backups                                      admin
 POST   /v1/backups                                      admin
+GET    /v1/backups/places                               admin
+DELETE /v1/backups/places                               admin
+POST   /v1/backups/roll-call                            admin
 PUT    /v1/backups/archive                              admin
 DELETE /v1/backups/archive                              admin
 GET    /v1/restore-points                               admin

@@ -89,7 +89,9 @@ fn unanswered_requests_are_aborted_and_the_archive_goes_on() {
 
 #[test]
 fn a_stalled_download_is_repeated_and_a_silent_store_is_reported() {
-    let (s3, node) = backed_up();
+    let (s3, mut node) = backed_up();
+    // It would poll the store.
+    node.process.kill();
     let mut once = Some(Fault::Stall);
     s3.fail(move |head| once.take_if(|_| head.contains("/00000000-")));
     node.cli_with(&["AWS_READ_TIMEOUT=2s"], VERIFY).unwrap();

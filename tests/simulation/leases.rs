@@ -77,7 +77,7 @@ fn a_follower_with_a_grant_sees_an_acknowledged_file() {
             document: (shard.state.catalog().collection(&address().collection).unwrap().id, address().key),
             name: list.name(1).unwrap(),
             list,
-            upload: Upload { timeline: services.node.timeline(), began_ms: 0, random: 0 },
+            upload: Upload { timeline: services.node.timeline(), began_ms: 0, random: 0, document: None },
             objects: vec![0],
             state: FileState::InUse,
             floor: VersionId::ZERO,

@@ -5,19 +5,27 @@ use std::time::{Duration, Instant};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
 use clap::{Args, Subcommand, ValueEnum};
+use futures::TryFutureExt as _;
 use jiff::Span;
 use serde::Serialize;
-use skerry_api::bodies::{ArchiveSpec, Backup as ApiBackup, Backups, RestorePoint, RestorePoints};
-use skerry_api::cli::{Output, Table, patiently, utc};
+use skerry_api::attachments::bodies::StoreStatus;
+use skerry_api::bodies::{ArchiveSpec, Backups, RestorePoint, RestorePoints};
+use skerry_api::cli::{Output, Table, patiently, plain, utc};
 use skerry_api::client::{self, Client};
+use skerry_api::custody::{MadeBackup, Places};
 use skerry_model::archive::WhenFull;
 use skerry_model::env::{Clock, SystemClock};
+use skerry_model::problem::ProblemKind;
 use skerry_model::{ClusterId, RestorePointName, Scn, Timeline};
 
+use super::attachments::{await_copy, warn_of_lacking};
 use super::restore::copy::{self, Scratch};
 use super::restore::moment::MomentText;
-use super::restore::{self, OnDamage, Source};
-use crate::archive::restore::{self as restored, Target};
+use super::restore::{self, Job, OnDamage, Source};
+use crate::archive::restore::{self as restored, FileUse, Restoration, Target};
+
+const REPAIR: &str = "within a minute, a running cluster begins to repair its archive from the store of attachments. \
+    For a single backup, run `skerry backup create` again";
 
 /// The first and the longest pause between two questions whether the first backup is complete. The pauses grow, because the
 /// node lists the whole store for each answer.
@@ -44,12 +52,22 @@ pub(super) enum Backup {
     /// List the backups of the running cluster, or everything in an archive
     #[command(after_help = "Example:\n  skerry backup list")]
     List(Source),
-    /// Prove that the archive can be restored: restores it into a temporary folder, reads all attachments, and deletes the folder
+    /// Prove that the archive can be restored: restores it into a temporary folder, reads all attachments from it, and deletes the folder
     #[command(after_help = "Example:\n  skerry backup verify")]
     Verify(Verify),
     /// Delete backups and logs that are too old. Restore points stay
     #[command(after_help = "Example:\n  skerry backup prune --keep 30d")]
     Prune(Prune),
+    /// List the single backups, former archives and former stores of attachments that erasures must reach
+    #[command(after_help = "Example:\n  skerry backup places")]
+    Places,
+    /// Take a place off that list, after you have deleted it. Nothing is deleted
+    #[command(after_help = "Example:\n  skerry backup forget file:///var/backups/before-upgrade")]
+    Forget {
+        /// The URL, as skerry backup places shows it
+        #[arg(value_name = "URL")]
+        place: String,
+    },
 }
 
 #[derive(Debug, Clone, Args)]
@@ -141,12 +159,6 @@ pub(super) enum Error {
 
 impl Backup {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
-        // An older node lacks the route.
-        if matches!(self, Self::Archive(Archive { store: Some(_), .. }) | Self::Create { .. })
-            && let Ok(status) = client.attachment_store().await
-        {
-            super::attachments::warn_of_default(&status, output);
-        }
         match self {
             Self::Archive(Archive { store: None, .. }) => {
                 client.set_archive(None).await?;
@@ -157,11 +169,19 @@ impl Backup {
                     .set_archive(Some(ArchiveSpec { url: url.clone(), when_full: when_full.map(WhenFull::from) }))
                     .await?;
                 let backups = while_backing_up(output, first_backup(client)).await?;
+                let unarchived =
+                    |status: &StoreStatus| Some(status.unarchived.as_ref().filter(|lag| lag.is_first_pass)?.bytes);
+                match await_copy(client, output, "archive-files", unarchived).await {
+                    // An older node lacks the route.
+                    Err(error) if error.problem().is_some_and(|it| it.kind == ProblemKind::RouteNotFound) => {}
+                    copied => drop(copied?),
+                }
                 Ok(output.show(&backups, since)?)
             }
             Self::Create { to } => {
-                let backup = while_backing_up(output, client.create_backup(to.clone())).await?;
-                let text = |backup: &ApiBackup| {
+                let backup = while_backing_up(output, client.back_up(to.clone())).await?;
+                warn_of_lacking("the backup", &backup.lacking, backup.lacking_count, output);
+                let text = |MadeBackup { backup, .. }: &MadeBackup| {
                     let (moment, scn) = (utc(backup.time), backup.scn.rsplit('.').next().unwrap_or_default());
                     let restore = format!("skerry restore --from {to} --at {scn} --data FOLDER");
                     format!("{to} has the cluster as of {moment}\nrestore it with: {restore}")
@@ -178,9 +198,14 @@ impl Backup {
             }
             Self::Verify(verify) => verify.run(client, output).await,
             Self::Prune(Prune { source, keep }) => {
-                let deleted = patiently("deleting", restore::prune(source, client, *keep)).await?;
+                let deleted = patiently("deleting", restore::prune(source, client, *keep, output)).await?;
                 let report = serde_json::json!({ "deleted": deleted });
                 Ok(output.show(&report, |_| format!("deleted {deleted} objects that no moment needs"))?)
+            }
+            Self::Places => Ok(output.show(&client.places().await?, places)?),
+            Self::Forget { place } => {
+                patiently("forgetting", client.forget_place(place)).await?;
+                Ok(output.line(&plain(&format!("erasures no longer reach {place}")))?)
             }
         }
     }
@@ -207,6 +232,18 @@ impl Line {
             until: archive.last().map(time),
             restore_points: archive.points().iter().map(|point| point.name.clone()).collect(),
         }
+    }
+}
+
+fn places(Places { places }: &Places) -> String {
+    let mut table = Table::new(&["KIND", "URL"]);
+    for place in places {
+        table.row([&place.kind, &plain(&place.url)]);
+    }
+    if places.is_empty() {
+        "the cluster knows no single backups and no former stores".to_owned()
+    } else {
+        table.to_string()
     }
 }
 
@@ -281,8 +318,9 @@ impl Verify {
         let began = Instant::now();
         let data = folder.data();
         let archives = self.source.archives(client).await?;
-        let restoring = restore::restore(archives, client, &moment, (&data, target), OnDamage::Fail, output);
-        let (archive, restored) = folder.during(Box::pin(restoring)).await??;
+        let job = self.source.job(client, &data, target, FileUse::Verify).await?;
+        let restoring = restore::restore(archives, client, &moment, Job { on_damage: OnDamage::Fail, ..job }, output);
+        let (archive, Restoration { recovered: restored, .. }) = folder.during(Box::pin(restoring)).await??;
         let took = began.elapsed();
         let expected = expected.and_then(|expected| expected.rsplit('.').next()?.parse().ok());
         let until = restore::utc_of(restored.scn);
@@ -294,17 +332,24 @@ impl Verify {
         let files = folder
             .during(Box::pin(async {
                 let copy = copy::RunningCopy::start(&data, addresses, self.source.key()?).await?;
-                super::attachments::follow_move(&copy.client, client).await;
                 let verified = super::attachments::verify(&copy.client, output).await;
                 copy.stop().await;
-                Ok::<_, Error>(verified?)
+                Ok::<_, Error>(verified)
             }))
             .await??;
+        if files.as_ref().is_err_and(|error| error.problem().is_some_and(|it| it.kind == ProblemKind::Refused)) {
+            match archive.report_damaged_files(SystemClock.now_ms()).await {
+                Ok(()) => output.note(REPAIR),
+                Err(error) => output.warn(&format!("the archive does not remember that it is damaged: {error}")),
+            }
+        }
+        let files = files?;
         if files > 0 {
             output.note(&format!("verified attachments: {files}"));
         }
         if moment == MomentText::End
-            && let Err(error) = archive.prove(restored.scn, SystemClock.now_ms()).await
+            && let Err(error) =
+                archive.prove(restored.scn, SystemClock.now_ms()).and_then(|()| archive.report_sound_files()).await
         {
             output.warn(&format!("the archive does not remember this proof: {error}"));
         }

@@ -73,6 +73,9 @@ pub(super) enum Cluster {
         #[arg(long)]
         undo: bool,
     },
+    /// Confirm that the clock is right, after `skerry status` has reported a gap. Expiry and all other deletion by age catch up at once
+    #[command(after_help = "Example:\n  skerry cluster confirm-clock")]
+    ConfirmClock,
     /// Create a certificate authority and the certificates for the nodes' TLS connections
     #[command(after_help = "Example:\n  skerry cluster cert 1=10.0.0.1 2=10.0.0.2 3=10.0.0.3")]
     Cert(Certificates),
@@ -142,6 +145,9 @@ impl Cluster {
             Self::Add { id, address } => {
                 let (id, Address { http, node }) = (NodeId::new(*id), address.clone());
                 client.add_member(id, &NewMember { http, node }).await?;
+                if client.attachment_store().await.is_ok_and(|store| store.is_default) {
+                    output.warn("the attachments are in the data folder of one node: move them with `skerry attachments store URL`");
+                }
                 follow(client, output, |cluster, shard| has_vote(cluster, shard, id)).await?;
                 Ok(output.line(&format!("node {id} votes in every shard"))?)
             }
@@ -173,6 +179,10 @@ impl Cluster {
                 }
                 follow(client, output, |cluster, shard| leads_not(cluster, shard, id)).await?;
                 Ok(output.line(&format!("node {id} leads no shard"))?)
+            }
+            Self::ConfirmClock => {
+                patiently("confirming", client.confirm_clock()).await?;
+                Ok(output.line("all time up to now counts for expiry and retention")?)
             }
             Self::Cert(certificates) => Ok(certificates.run(output)?),
             Self::TransferLeader { shard, to } => {

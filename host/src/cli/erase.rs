@@ -5,22 +5,26 @@ use std::pin::pin;
 
 use clap::{ArgGroup, Args, Subcommand};
 use futures::TryStreamExt as _;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
+use skerry_api::claims::StrandedWithClaim;
 use skerry_api::cli::transfer;
 use skerry_api::cli::transfer::bulk::{count_example, counter};
 use skerry_api::cli::transfer::matches::Matches;
 use skerry_api::cli::{Output, Source, Table, complete, patiently, utc};
 use skerry_api::client::Client;
 use skerry_api::lifecycle::ErasureStatus;
+use skerry_model::document::View;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
 use skerry_model::{CollectionName, DocumentKey};
+use skerry_query::{Find, Query};
 
 use super::bulk::{Error, read_filter};
 use super::collection::is_confirmed;
+use crate::api::limits::STRANDED_LIMIT_MAX;
 
-const OUT_OF_REACH: &str = "out of reach: exports, copied collections and folders, other archives, Automerge clients, \
-    edges that this cluster does not know, and the files of edges that had dropped the document";
+const OUT_OF_REACH: &str = "out of reach: exports, copied collections and folders, Automerge clients, \
+    backups and edges that this cluster does not know, and the files of edges that had dropped the document";
 
 /// Erase documents for good, from history, edges, linked clusters and files. Asks first
 ///
@@ -77,19 +81,42 @@ impl Erase {
             Some(filter) => read_filter(filter)?,
             None => json!({ "$key": self.key }),
         };
-        let mut keys = self.keys(matches, &filter, output).await?;
+        let mut keys = match (self.keys(matches, &filter, output).await, &self.key) {
+            // The old versions of a deleted collection can still be read, and restored.
+            (Err(Error::Client(error)), Some(key)) if is_deleted(&error) && !self.history => vec![key.clone()],
+            (keys, _) => keys?,
+        };
+        let work = if self.filter.is_some() && !self.history {
+            matching_work(client, collection, &filter).await?
+        } else {
+            Vec::new()
+        };
+        let entries = format!(
+            "{} of refused work",
+            if work.len() == 1 { "1 entry".to_owned() } else { format!("{} entries", work.len()) }
+        );
+        let and_work = if work.is_empty() { String::new() } else { format!(", and discard {entries}") };
         if self.dry_run {
-            let sentence = format!("would erase {}", self.name(keys.len()));
+            let sentence = format!("would erase {}{and_work}", self.name(keys.len()));
             return Ok(output.show(&json!({ "would_erase": keys.len() }), |_| sentence)?);
         }
         let counted = keys.len();
-        if counted > 0 && !self.yes {
-            if !is_confirmed(&format!("Erase {} of {collection} for good?", self.name(counted)))? {
+        if (counted > 0 || !work.is_empty()) && !self.yes {
+            if !is_confirmed(&format!("Erase {} of {collection} for good{and_work}?", self.name(counted)))? {
                 return Err(Error::NotConfirmed);
             }
             if self.filter.is_some() {
                 keys = still_matching(keys, matches, &filter, output).await?;
             }
+        }
+        for id in &work {
+            match client.discard_stranded_document(id).await {
+                Err(error) if error.problem().is_some_and(|it| it.kind == ProblemKind::StrandedNotFound) => {}
+                discarded => discarded?,
+            }
+        }
+        if !work.is_empty() {
+            output.note(&format!("discarded {entries}"));
         }
         let bar = counter();
         // A request without keys finishes an interrupted erasure, whose documents no filter finds any more.
@@ -141,6 +168,36 @@ impl Erase {
             keys.push(key.clone());
         }
         Ok(keys)
+    }
+}
+
+fn is_deleted(error: &skerry_api::client::Error) -> bool {
+    error.problem().is_some_and(|problem| problem.kind == ProblemKind::CollectionNotFound)
+}
+
+/// The ids of the entries that wait for a person and would match a filter. Their keys may belong to other documents, or to none.
+async fn matching_work(client: &Client, collection: &CollectionName, filter: &Value) -> Result<Vec<String>, Error> {
+    let query = Query::new(collection, &Find::matching(filter.clone()))?;
+    let matches = |name: &CollectionName, key: &DocumentKey, value: &Option<Map<String, Value>>| {
+        name == collection
+            && value.as_ref().and_then(|value| View::of(value).ok()).is_some_and(|view| query.matches(key, &view))
+    };
+    let is_match = |StrandedWithClaim { document, claim }: &&StrandedWithClaim| {
+        let mut writes = claim.iter().flat_map(|claim| &claim.writes);
+        matches(&document.collection, &document.key, &document.value)
+            || writes.any(|write| {
+                [&write.value, &write.base].into_iter().any(|it| matches(&write.collection, &write.key, it))
+            })
+    };
+    let mut ids = Vec::new();
+    let mut after = None;
+    loop {
+        let page = client.all_stranded(after.as_deref(), STRANDED_LIMIT_MAX).await?;
+        ids.extend(page.stranded.iter().filter(is_match).map(|entry| entry.document.id.clone()));
+        after = page.after;
+        if after.is_none() {
+            return Ok(ids);
+        }
     }
 }
 

@@ -8,7 +8,9 @@ use skerry_model::env::{Random as _, SystemClock, SystemRandom};
 use skerry_model::{ClusterId, Origin, TokenName};
 use skerry_store::fjall::FjallLog;
 
-use crate::lost_quorum::{self, AccessList, Choices, LogPosition, Recovered, Report, StoppedNode};
+use crate::lost_quorum::{
+    self, AccessList, Choices, Inheritance, LogPosition, Recovered, Recovery, Report, StoppedNode,
+};
 use crate::telemetry::logs;
 
 /// Tokens or edges listed by name. The rest are only counted.
@@ -95,7 +97,8 @@ impl Recover {
             new_cluster: self.copy.then(|| ClusterId::from_bytes(SystemRandom.id())),
             ..Choices::default()
         };
-        let done = folder.make_sole_member(cluster, choices, &SystemClock, &SystemRandom);
+        let inheritance = Inheritance::default();
+        let done = folder.recover(cluster, choices, &inheritance, (&SystemClock, &SystemRandom));
         let recovered = patiently("recovering", done).await?;
         Ok(output.show(&recovered, |recovered| outcome(recovered, self.copy))?)
     }
@@ -124,7 +127,7 @@ fn report(report: &Report) -> String {
     format!("cluster {cluster}, timeline {timeline}, in the data folder of node {node}\n\n{rows}\n\n{next}")
 }
 
-fn outcome(recovered: &Recovered, is_copy: bool) -> String {
+fn outcome(Recovery { recovered, may_lack_partial_transactions }: &Recovery, is_copy: bool) -> String {
     let Recovered { cluster, timeline, node, removed, changed, scn: _, access, partial_transactions } = recovered;
     let access = access_lines(access);
     if !changed {
@@ -139,7 +142,17 @@ fn outcome(recovered: &Recovered, is_copy: bool) -> String {
         let documents = documents.iter().map(|document| plain(document)).collect::<Vec<_>>().join(", ");
         format!("a transaction may be there only in part, check its documents: {documents}\n")
     });
-    let notes = partial.collect::<String>() + &access;
+    let mut notes = partial.collect::<String>();
+    if !notes.is_empty() {
+        notes += "`skerry stranded list` shows these documents until you discard their entries.\n";
+    }
+    if *may_lack_partial_transactions {
+        notes += "The folder no longer shows all transactions of its last moments, so further ones may be there only in part.\n";
+    }
+    if !notes.is_empty() {
+        notes += "If the cluster has an archive, `skerry restore --at end` gives only whole transactions.\n";
+    }
+    notes += &access;
     let next = match is_copy {
         true => "Start it without --member, at an address that the clients of the old cluster do not use.",
         false => "Start it as before, then add new nodes with new ids and empty folders: see skerry cluster add.",

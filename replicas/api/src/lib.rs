@@ -19,6 +19,9 @@ pub mod client;
 #[cfg(feature = "http")]
 pub mod conditions;
 #[cfg(feature = "http")]
+#[doc(hidden)]
+pub mod custody;
+#[cfg(feature = "http")]
 pub mod dispatch;
 pub mod documents;
 #[cfg(feature = "http")]

@@ -1,17 +1,48 @@
 //! The bodies for erasure, expiry and sizes, and the rule that says when a document has expired.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use skerry_model::document::View;
 use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::Moment;
 use skerry_model::{CollectionName, DocumentKey, IndexName};
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ErasedKeys {
     pub keys: Vec<DocumentKey>,
+}
+
+/// One of the collections that have had a name.
+#[derive(Debug, Clone, Copy)]
+pub enum Incarnation<'a> {
+    /// The present one, or else the last.
+    Present,
+    AsOf(&'a Moment),
+    /// One that was born at this SCN, perhaps in another cluster.
+    Born(&'a str),
+}
+
+/// All [`ErasedPage`]s of a collection.
+#[derive(Debug, Clone)]
+pub struct ErasedKeySet {
+    pub born: String,
+    pub keys: BTreeSet<DocumentKey>,
+}
+
+/// Keys whose erasures apply to one collection.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ErasedPage {
+    /// The SCN at which that collection, or its original, was created.
+    pub born: String,
+    pub keys: Vec<DocumentKey>,
+    /// For the next request. Missing at the end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]

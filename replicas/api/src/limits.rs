@@ -203,3 +203,7 @@ pub(crate) const FILE_MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a client waits for one part of a file. That is enough for 30 kbit/s.
 #[cfg(feature = "http")]
 pub(crate) const FILE_PART_TIMEOUT: Duration = Duration::from_secs(300);
+/// Parts of one file that are in flight at once.
+pub(crate) const FILE_ROUND_PARTS_MAX: usize = 12;
+/// Only after a round of parts that took less than this has the next one more than one part.
+pub(crate) const FILE_ROUND_QUICK: Duration = Duration::from_secs(1);

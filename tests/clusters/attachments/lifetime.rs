@@ -5,9 +5,6 @@ use skerry_tests::processes::{Process, free_port, metric};
 
 use super::*;
 use crate::disks::SmallDisk;
-use crate::restore::restored;
-
-const SHORT: [&str; 6] = ["--history", "1", "--read-grace", "1", "--rejoin-window", "5"];
 
 #[test]
 fn a_conflict_keeps_the_files_of_its_candidates_and_ancestor() {
@@ -74,41 +71,6 @@ fn files_cross_links_both_ways_and_erasure_follows_them() {
 }
 
 #[test]
-fn the_archive_keeps_files_and_verify_finds_damage() {
-    let (cluster, core) = single_node(&SHORT);
-    let (sample, archive) =
-        (Sample::new(cluster.folder(), 100), format!("file://{}/archive", cluster.folder().display()));
-    cluster.cli(&["backup", "archive", &archive]).unwrap();
-    sample.attach(&core, "1");
-    cluster.cli(&["restore-point", "create", "before"]).unwrap();
-    cluster.cli(&["delete", "orders", "1"]).unwrap();
-    // A cluster without an archive shows when the file would be gone.
-    let (plain, plain_url) = single_node(&SHORT);
-    sample.attach(&plain_url, "1");
-    plain.cli(&["delete", "orders", "1"]).unwrap();
-    sample.leaves(&plain.data(0));
-
-    cluster.cli(&["restore", "--from", &archive, "--at", "before", "--collection", "orders", "--into", "old"]).unwrap();
-    assert_eq!(sample.status(&core, "old/1"), 200);
-    let (_node, copy) = restored(&cluster, &archive, "before", &["--copy"]);
-    sample.arrives(&copy, "orders/1");
-    run(BINARIES.skerry, &copy, &["erase", "orders", "1", "--yes"]).unwrap();
-    assert!(run(BINARIES.skerry, &copy, &["erase", "status"]).unwrap().contains("attachments resume"));
-    let moved = cluster.folder().join("moved");
-    std::fs::rename(cluster.data(0).join("attachments"), &moved).unwrap();
-    cluster.cli(&["attachments", "store", &format!("file://{}", moved.display())]).unwrap();
-    cluster.cli(&["backup", "verify", "--at", "before"]).unwrap();
-
-    let objects = sample.copies_in(&moved);
-    objects.iter().for_each(|object| std::fs::write(object, [1; 101]).unwrap());
-    assert!(cluster.cli(&["backup", "verify", "--at", "before"]).unwrap_err().contains("orders/1: the object"));
-    assert_eq!(sample.status(&core, "old/1"), 422);
-    objects.iter().for_each(|object| std::fs::remove_file(object).unwrap());
-    sample.attach(&core, "1");
-    assert_eq!(sample.status(&core, "orders/1"), 200);
-}
-
-#[test]
 fn exports_imports_and_copies_carry_files() {
     let (cluster, core) = single_node(&[]);
     let (sample, file) =
@@ -139,12 +101,11 @@ fn exports_imports_and_copies_carry_files() {
 }
 
 #[test]
-fn a_missing_store_fails_only_files_and_may_move() {
+fn a_missing_store_fails_only_files_and_may_turn_up_elsewhere() {
     let (cluster, core) = single_node(&[]);
     let (sample, moved) = (Sample::new(cluster.folder(), 100), cluster.folder().join("moved"));
     let set_store = || cluster.cli(&["attachments", "store", &format!("file://{}", moved.display())]);
     sample.attach(&core, "1");
-    assert!(set_store().unwrap_err().contains("First copy"));
     std::fs::rename(cluster.data(0).join("attachments"), &moved).unwrap();
     assert_eq!((sample.status(&core, "orders/1"), write(&core, "PUT", "orders", "2", &json!({}))), (503, 201));
     assert!(
@@ -231,12 +192,12 @@ fn encrypted_files_live_in_s3() {
     until("the store", || run(BINARIES.skerry, &core, &["attachments", "store", "s3://files/of/skerry"]).ok());
     create(&core, "orders", "lww");
     let (sample, objects) = (Sample::new(folder.path(), 3 * MIB), || {
-        memchr::memmem::find_iter(&send(|it| it.get(&bucket)).2, "<Key>").count()
+        memchr::memmem::find_iter(&send(|it| it.get(&bucket)).2, "/documents/").count()
     });
     ["1", "2"].into_iter().for_each(|key| sample.attach(&core, key));
-    assert_eq!((sample.status(&core, "orders/1"), objects(), sample.copies_in(folder.path()).len()), (200, 7, 1));
+    assert_eq!((sample.status(&core, "orders/1"), objects(), sample.copies_in(folder.path()).len()), (200, 6, 1));
     run(BINARIES.skerry, &core, &["erase", "orders", "1", "--yes"]).unwrap();
-    until("the erasure", || (objects() == 4).then_some(()));
+    until("the erasure", || (objects() == 3).then_some(()));
     weed.kill();
     assert_eq!((sample.status(&core, "orders/2"), write(&core, "PUT", "orders", "3", &json!({}))), (503, 201));
 }

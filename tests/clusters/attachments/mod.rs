@@ -1,6 +1,9 @@
 //! Attachments with real processes: here from the command line and over HTTP, and within rights.
 
+mod backups;
 mod lifetime;
+mod stores;
+mod timelines;
 mod transfers;
 
 use std::path::{Path, PathBuf};
@@ -13,6 +16,8 @@ use skerry_tests::processes::{Cluster, Edge, http, http_client, run, until};
 use super::requests::{BINARIES, create, read, write};
 
 const MIB: usize = 1 << 20;
+/// Windows of a few seconds.
+const SHORT: [&str; 6] = ["--history", "1", "--read-grace", "1", "--rejoin-window", "5"];
 
 struct Sample {
     path: String,
@@ -63,10 +68,13 @@ impl Sample {
         }
     }
 
-    fn leaves(&self, folder: &Path) {
-        until(format!("the file to leave {}", folder.display()), || {
-            self.copies_in(&folder.join("attachments")).is_empty().then_some(())
-        });
+    /// Waits until the default store in a data folder lacks it.
+    fn leaves(&self, data: &Path) {
+        self.leaves_folder(&data.join("attachments"));
+    }
+
+    fn leaves_folder(&self, folder: &Path) {
+        until(format!("the file to leave {}", folder.display()), || self.copies_in(folder).is_empty().then_some(()));
     }
 }
 
@@ -85,6 +93,24 @@ fn at_edge(edge: &Edge, arguments: &[&str]) -> String {
 
 fn progress(edge: &Edge) -> Value {
     http(&format!("{}/v1/sync/attachments", edge.url()), "GET", None).unwrap().1
+}
+
+/// The URL of a folder beside the data folders of a cluster, and its path.
+fn place(cluster: &Cluster, name: &str) -> (String, PathBuf) {
+    let path = cluster.folder().join(name);
+    (format!("file://{}", path.display()), path)
+}
+
+/// Whether a command has succeeded, and all that it has printed.
+fn said(url: &str, arguments: &[&str]) -> (bool, String) {
+    let ran = std::process::Command::new(BINARIES.skerry).args(arguments).args(["--url", url]).output().unwrap();
+    (ran.status.success(), String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap())
+}
+
+/// Stops a single node, and deletes its data folder.
+fn destroy(cluster: &mut Cluster) {
+    cluster.kill(0);
+    std::fs::remove_dir_all(cluster.data(0)).unwrap();
 }
 
 fn single_node(options: &[&str]) -> (Cluster, String) {

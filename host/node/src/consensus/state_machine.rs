@@ -20,6 +20,7 @@ use super::snapshot::{self, Generations, Received, Snapshot, SnapshotHandle};
 use crate::fusion::slots::{ChangeCounts, Slot};
 use crate::shard::apply::{self, Application, ConflictCounts, ShardView, apply_record};
 use crate::shard::catalog::Catalog;
+use crate::shard::catalog::lives::Lives;
 use crate::shard::effects::{EffectHash, Marks};
 use crate::shard::format::Format;
 use crate::shard::intents::Intents;
@@ -97,6 +98,7 @@ pub struct ShardState {
     pub changes: ChangeCounts,
     /// See [`Self::conflicts`].
     conflicts: Mutex<BTreeMap<CollectionId, ConflictCounts>>,
+    lives: Mutex<Arc<Lives>>,
 }
 
 struct CurrentGeneration {
@@ -112,6 +114,20 @@ impl ShardState {
     #[must_use]
     pub fn store(&self) -> ShardStore {
         self.current.read().store.clone()
+    }
+
+    /// The present and the deleted collections, at least as of the catalog that the caller read before.
+    ///
+    /// # Errors
+    /// If the steps of the catalog cannot be read.
+    #[doc(hidden)]
+    pub fn lives(&self) -> Result<Arc<Lives>, crate::shard::read::Error> {
+        let version = self.catalog().version;
+        let mut lives = self.lives.lock();
+        if lives.version() < version {
+            catalog::advance::<crate::shard::read::Error>(&self.store(), Arc::make_mut(&mut lives))?;
+        }
+        Ok(Arc::clone(&lives))
     }
 
     /// The current generation of the shard's keyspace. Each installed snapshot increases it by one.
@@ -247,6 +263,7 @@ impl StateMachine {
             marks: Mutex::new(marks),
             changes: ChangeCounts::default(),
             conflicts: Mutex::default(),
+            lives: Mutex::default(),
         });
         let landmark = landmark::up_to::<Error>(&store, u64::MAX)?;
         let (header, membership) = (rows.header, rows.membership);

@@ -31,17 +31,21 @@ use skerry_store::{LogDb, LogWriter, Mode, StateDb};
 pub use self::credentials::AccessList;
 #[doc(hidden)]
 pub use self::credentials::{Credentials, LaterAccess};
-use self::plan::Ending;
+use self::partial::TornTransactions;
+use self::plan::{Ending, Given};
 use self::reached::LogEnd;
 use crate::consensus::identity::{self, Identities, Identity};
 use crate::consensus::log_store::{self, LogStore};
 use crate::consensus::migration;
 use crate::consensus::snapshot;
 use crate::consensus::state_machine::{self, OwnRows};
+use crate::shard::catalog::attachments::FileStore;
 use crate::shard::keys::{self, catalog};
 use crate::shard::raft::Entry;
 use crate::shard::raft::{LogId, NodeAddress, Vote};
 use crate::shard::record;
+#[doc(hidden)]
+pub use report::Recovery;
 pub use report::{LastVote, LogPosition, Recovered, Report, ShardReport};
 
 /// Why a folder was not read, or not recovered.
@@ -113,6 +117,18 @@ pub struct Choices {
     pub only_admins: bool,
 }
 
+/// What a restore knows beyond the folder that it has filled.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default)]
+pub struct Inheritance {
+    /// The revocations that the archive has from after the folder's last record.
+    pub later_access: Vec<LaterAccess>,
+    /// Replaces the store of attachments. A default store is that of the new node, so the new timeline owns it.
+    pub file_store: Option<FileStore>,
+    /// Whether all shards end at the same moment, so that no transaction is torn.
+    pub is_cut: bool,
+}
+
 /// The contents of a data folder.
 #[derive(Debug, Clone)]
 struct Survivor {
@@ -178,39 +194,44 @@ impl StoppedNode {
         clock: &dyn Clock,
         random: &dyn Random,
     ) -> Result<Recovered, Error> {
-        self.make_sole_member_revoking(confirmed, choices, &[], (clock, random)).await
+        Ok(self.recover(confirmed, choices, &Inheritance::default(), (clock, random)).await?.recovered)
     }
 
-    /// Like [`Self::make_sole_member`], and keeps the revocations that an archive has from after the folder's last record.
+    /// Like [`Self::make_sole_member`], with all that a restore adds, and with the whole report.
     ///
     /// # Errors
     /// The errors of [`Self::make_sole_member`].
     #[doc(hidden)]
-    pub async fn make_sole_member_revoking(
+    pub async fn recover(
         &self,
         confirmed: ClusterId,
         choices: Choices,
-        later: &[LaterAccess],
+        inheritance: &Inheritance,
         (clock, random): (&dyn Clock, &dyn Random),
-    ) -> Result<Recovered, Error> {
+    ) -> Result<Recovery, Error> {
         let survivor = self.survivor()?;
         if survivor.cluster != confirmed {
             return Err(Error::OtherCluster { found: survivor.cluster, confirmed });
         }
-        let now = Scn::at_millis(clock.now_ms()).max(choices.after);
         // If this plan has nothing to write, the folder is already recovered.
         let resumed = survivor.identity.recovering;
         let secret = choices.only_admins.then(|| Secret::new(Nonce::from_bytes(random.id())));
-        let plan_on = |timeline| plan::plan(&survivor, timeline, &choices, (secret, later), now);
-        let current = plan_on(resumed.unwrap_or(survivor.timeline))?;
+        let ends = Vec::from_iter(survivor.shards.iter().map(|shard| shard.end_before(resumed)));
+        let last = ends.iter().copied().max().unwrap_or(Scn::ZERO);
+        // A restore is one cut through all shards, and has no log.
+        let torn = match inheritance.is_cut {
+            true => TornTransactions::default(),
+            false => partial::torn_transactions(&*self.log, &*self.state, &survivor.shards, ends)?,
+        };
+        let given = Given { choices: &choices, inheritance, secret, torn: &torn.found, last, now_ms: clock.now_ms() };
+        let current = plan::plan(&survivor, resumed.unwrap_or(survivor.timeline), &given)?;
         if resumed.is_none() && current.endings.is_empty() && !choices.older_copy {
-            return Ok(Recovered::of(&survivor, &current, false, Vec::new()));
+            return Ok(Recovery::of(&survivor, &current, false, TornTransactions::default()));
         }
         let plan = match resumed {
             Some(_) => current,
-            None => plan_on(Timeline::from_bytes(random.id()))?,
+            None => plan::plan(&survivor, Timeline::from_bytes(random.id()), &given)?,
         };
-        let partial = partial::partial_transactions(&*self.log, &*self.state, &survivor.shards)?;
         let identities = Identities::new(Arc::clone(&self.log), Arc::clone(&self.writer));
         let begun = Identity { recovering: Some(plan.sole.timeline), ..survivor.identity.clone() };
         identities.set_own(&begun).await?;
@@ -223,7 +244,7 @@ impl StoppedNode {
             written.map_err(|error| Error::Write { shard: shard.id, reason: error.to_string() })?;
         }
         identities.set_own(&plan.sole.identity(begun)).await?;
-        Ok(Recovered::of(&survivor, &plan, true, partial))
+        Ok(Recovery::of(&survivor, &plan, true, torn))
     }
 
     /// Writes the end of one shard's log, and marks the whole log as committed. The mark is on the disk after the next
@@ -266,6 +287,14 @@ impl StoppedNode {
         log_store::follow(&*self.log, id, start, |entry: Entry| reached.take(entry))?;
         let held = log_store::inspect(&*self.log, id, u64::MAX)?;
         Ok(Shard { id, vote: held.vote, committed: held.committed, applied, reached })
+    }
+}
+
+impl Shard {
+    /// The SCN of the last record, without those of an interrupted recovery on this timeline.
+    fn end_before(&self, recovery: Option<Timeline>) -> Scn {
+        let is_written = recovery.is_some() && self.reached.line.map(|(_, timeline)| timeline) == recovery;
+        self.reached.before_line.filter(|_| is_written).unwrap_or(self.reached.scn)
     }
 }
 

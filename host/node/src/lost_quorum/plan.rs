@@ -5,16 +5,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::EntryPayload;
 use openraft::vote::RaftLeaderId;
+use skerry_model::ids::shard_of;
+use skerry_model::request::Address;
 use skerry_model::{CatalogVersion, ClusterId, NodeId, Scn, Secret, ShardId, Timeline};
 
-use super::{AccessList, Choices, Error, LaterAccess, Shard, Survivor};
+use super::partial::Torn;
+use super::{AccessList, Choices, Error, Inheritance, Shard, Survivor};
 use crate::consensus::identity::Identity;
 use crate::consensus::network::hello::Founding;
-use crate::shard::catalog::change::CatalogChange;
+use crate::shard::catalog::attachments::FileStore;
+use crate::shard::catalog::change::{CatalogChange, SettingStep};
+use crate::shard::catalog::custody::{Ancestor, CustodyStep};
 use crate::shard::catalog::links::LinkStep;
-use crate::shard::catalog::{CatalogStep, MemberStep};
+use crate::shard::catalog::{Catalog, CatalogStep, MemberStep};
 use crate::shard::format::Format;
-use crate::shard::log_effect::{LogEffect, LogRecord};
+use crate::shard::keys::clock::ClockEvent;
+use crate::shard::keys::stranded::TornDocuments;
+use crate::shard::log_effect::{LogEffect, LogRecord, RepeatableEffect};
 use crate::shard::raft::{Entry, LogId, Membership, NodeAddress, Vote};
 use crate::shard::record::Effect;
 
@@ -48,24 +55,39 @@ pub(super) struct Ending {
     pub(super) entries: Vec<Entry>,
 }
 
-/// The plan for a recovery on this timeline. `now` is proposed as the SCN of the new records. With a new `secret` for
-/// receipts, only administrators keep their access.
+/// Everything that a plan depends on, apart from the folder.
+pub(super) struct Given<'a> {
+    pub(super) choices: &'a Choices,
+    pub(super) inheritance: &'a Inheritance,
+    /// A new secret for receipts. With it, only administrators keep their access.
+    pub(super) secret: Option<Secret>,
+    pub(super) torn: &'a [Torn],
+    /// The last SCN before the recovery.
+    pub(super) last: Scn,
+    /// In milliseconds since 1970.
+    pub(super) now_ms: u64,
+}
+
+impl Given<'_> {
+    /// The SCN that the new records propose.
+    fn now(&self) -> Scn {
+        Scn::at_millis(self.now_ms).max(self.choices.after)
+    }
+}
+
+/// The plan for a recovery on this timeline.
 ///
 /// # Errors
 /// [`Error::Empty`], [`Error::NoMember`], [`Error::Disagree`] and [`Error::LastTerm`]: another survivor must be
 /// recovered.
-pub(super) fn plan(
-    survivor: &Survivor,
-    timeline: Timeline,
-    choices: &Choices,
-    (secret, later): (Option<Secret>, &[LaterAccess]),
-    now: Scn,
-) -> Result<Plan, Error> {
+pub(super) fn plan(survivor: &Survivor, timeline: Timeline, given: &Given<'_>) -> Result<Plan, Error> {
+    let Given { choices, inheritance, secret, .. } = *given;
+    let now = given.now();
     let sole = sole(survivor, timeline, choices)?;
     let catalog = survivor.shards.first().ok_or(Error::Empty { shard: ShardId::new(0) })?;
     let (ahead, mut steps) = (steps_ahead(catalog, &survivor.shards)?, Vec::new());
     let reached = ahead.iter().fold(catalog.reached.catalog.clone(), |catalog, step| catalog.after_change(step));
-    let members = reached.members;
+    let members = &reached.members;
     if members.is_gone(sole.node) {
         // A node that still votes may be the only one with data. Nodes of older formats would not take back its removal.
         let votes = survivor.shards.iter().any(|shard| shard.reached.membership.voter_ids().any(|id| id == sole.node));
@@ -89,24 +111,57 @@ pub(super) fn plan(
         secret.map_or_else(|| credentials.revoke_enrolment_tokens(), |secret| credentials.revoke_non_admins(secret));
     let mut remaining = credentials.clone();
     revocations.iter().for_each(|effect| remaining.apply(effect));
-    for timeline in later {
+    for timeline in &inheritance.later_access {
         let ended = remaining.revoke_ended(timeline, credentials);
         ended.iter().for_each(|effect| remaining.apply(effect));
         revocations.extend(ended);
     }
     let versions = std::iter::successors(Some(catalog.reached.catalog.version.next()), |last| Some(last.next()));
-    let steps = ahead.into_iter().chain(steps.into_iter().map(CatalogChange::from));
+    let is_new = |shard: &Shard| timeline != survivor.timeline && shard.reached.line != Some((sole.cluster, timeline));
+    let descent = if is_new(catalog) { descent(survivor, &reached, &sole, given) } else { Vec::new() };
+    let steps = ahead.into_iter().chain(steps.into_iter().map(CatalogChange::from)).chain(descent);
     let steps = versions.zip(steps).map(|(version, step)| step.into_effect(version));
-    let catalog_effects: Vec<_> = steps.chain(revocations.into_iter().map(LogEffect::from)).collect();
+    let mut catalog_effects: Vec<_> = steps.chain(revocations.into_iter().map(LogEffect::from)).collect();
+    let restored = ClockEvent::Restored { now_ms: given.now_ms, last_ms: given.last.millis() };
+    catalog_effects.extend(is_new(catalog).then(|| RepeatableEffect::Clock(restored).into()));
     let mut endings = BTreeMap::new();
     for shard in &survivor.shards {
         let last = shard.reached.last.ok_or(Error::Empty { shard: shard.id })?;
-        let effects = if shard.id == catalog.id { &catalog_effects[..] } else { &[] };
+        let mut effects = if shard.id == catalog.id { catalog_effects.clone() } else { Vec::new() };
+        let torn = given.torn.iter().filter(|_| is_new(shard));
+        effects.extend(torn.filter_map(|torn| listing(survivor, shard.id, torn, given.now_ms)));
         if !is_done(shard, &sole) || !effects.is_empty() {
-            endings.insert(shard.id, ending(shard, last, &sole, effects, now)?);
+            endings.insert(shard.id, ending(shard, last, &sole, &effects, now)?);
         }
     }
     Ok(Plan { sole, removed, access: remaining.access(now.millis()), endings })
+}
+
+/// The steps that say where the new timeline comes from. The only member runs this release, so they may need its format.
+fn descent(survivor: &Survivor, reached: &Catalog, sole: &SoleCluster, given: &Given<'_>) -> Vec<CatalogChange> {
+    let parent = Ancestor { cluster: survivor.cluster, timeline: survivor.timeline, left: given.now() };
+    let step = if sole.cluster == parent.cluster { CustodyStep::Restored(parent) } else { CustodyStep::Copied(parent) };
+    let raise = (reached.format < Format::CUSTODY).then(|| CatalogStep::RaiseFormat(Format::CUSTODY).into());
+    let store = given.inheritance.file_store.clone().map(|store| match store.is_default {
+        true => FileStore { owner: (sole.timeline, given.now_ms), holder: Some(sole.node), ..store },
+        false => store,
+    });
+    let store = store.map(|store| SettingStep::SetFileStore(store).into());
+    raise.into_iter().chain([SettingStep::Custody(step).into()]).chain(store).collect()
+}
+
+/// The effect that lists a shard's documents of a torn transaction. `None` if the shard has none.
+fn listing(survivor: &Survivor, shard: ShardId, torn: &Torn, now_ms: u64) -> Option<LogEffect> {
+    const NAMED_MAX: usize = 10;
+    let shards = u16::try_from(survivor.shards.len()).expect("a cluster has at most a few shards");
+    let is_here = |at: &&Address| shard_of(&at.collection, &at.key, shards) == shard;
+    let documents = BTreeSet::from_iter(torn.documents.iter().filter(is_here).cloned());
+    let named = Vec::from_iter(torn.documents.iter().take(NAMED_MAX).map(ToString::to_string)).join(", ");
+    let more = if torn.documents.len() > NAMED_MAX { " and others" } else { "" };
+    let description = format!("check {named}{more}, whose earlier values `skerry get --as-of {}` shows", torn.before);
+    let time_ms = i64::try_from(now_ms).unwrap_or(i64::MAX);
+    (!documents.is_empty())
+        .then(|| RepeatableEffect::ListTorn(TornDocuments { documents, description, time_ms }).into())
 }
 
 fn sole(survivor: &Survivor, timeline: Timeline, choices: &Choices) -> Result<SoleCluster, Error> {
@@ -149,9 +204,9 @@ fn ending(shard: &Shard, last: LogId, sole: &SoleCluster, effects: &[LogEffect],
     let vote = Vote::new_committed(term, sole.node);
     let found = Effect::Found { cluster: sole.cluster, timeline: sole.timeline };
     let format = shard.reached.catalog.format;
-    let records = std::iter::once(found.into())
-        .chain(effects.iter().cloned())
-        .map(|effect| LogRecord { format, proposed: now, effect }.encode());
+    let records = std::iter::once(found.into()).chain(effects.iter().cloned()).map(|effect: LogEffect| {
+        LogRecord { format: format.max(effect.traits().since), proposed: now, effect }.encode()
+    });
     let group = EntryPayload::Membership(sole.membership());
     let payloads = std::iter::once(group).chain(records.map(EntryPayload::Normal));
     let entry = |(index, payload)| Entry { log_id: LogId::new(vote.leader_id.to_committed(), index), payload };

@@ -24,6 +24,8 @@ pub(super) struct LogEnd {
     pub(super) scn: Scn,
     /// The cluster and its timeline. `None` until an entry has named them.
     pub(super) line: Option<(ClusterId, Timeline)>,
+    /// The SCN before the entry that has named the timeline, if the rows lack that entry.
+    pub(super) before_line: Option<Scn>,
     pub(super) membership: Membership,
     pub(super) catalog: Catalog,
     /// Every step, by the catalog version that it led to.
@@ -39,6 +41,7 @@ impl LogEnd {
             last: header.applied,
             scn: header.scn,
             line: header.cluster,
+            before_line: None,
             membership: membership.membership().clone(),
             catalog,
             steps: steps.into_iter().collect(),
@@ -57,12 +60,14 @@ impl LogEnd {
             EntryPayload::Membership(membership) => self.membership = membership,
             EntryPayload::Normal(command) => {
                 let record = LogRecord::decode(&command)?;
-                self.scn = Scn::assign(self.scn, record.proposed)?;
+                let before = self.scn;
+                self.scn = Scn::assign(before, record.proposed)?;
                 if let LogEffect::Base(effect) = &record.effect {
                     self.credentials.apply(effect);
                 }
                 if let LogEffect::Base(Effect::Found { cluster, timeline }) = record.effect {
                     self.line = Some((cluster, timeline));
+                    self.before_line = Some(before);
                 }
                 if let Some((version, step)) = record.effect.catalog_change()
                     && version == self.catalog.version.next()

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use skerry_model::{ClusterId, NodeId, Scn, ShardId, Timeline};
 
+use super::partial::{Torn, TornTransactions};
 use super::plan::Plan;
 use super::{AccessList, Shard, Survivor};
 use crate::shard::raft::LogId;
@@ -108,24 +109,28 @@ impl ShardReport {
     }
 }
 
-impl Recovered {
-    pub(super) fn of(
-        survivor: &Survivor,
-        plan: &Plan,
-        changed: bool,
-        partial_transactions: Vec<BTreeSet<String>>,
-    ) -> Self {
-        let (cluster, timeline, node) = (plan.sole.cluster, plan.sole.timeline, plan.sole.node);
-        let scn = survivor.shards.iter().map(|shard| shard.reached.scn).min().unwrap_or(Scn::ZERO);
-        Self {
-            cluster,
-            timeline,
-            scn,
-            node,
+/// The result of a recovery, with the facts that [`Recovered`] has no fields for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Recovery {
+    #[serde(flatten)]
+    pub recovered: Recovered,
+    /// Whether further transactions may be there only in part, because the folder no longer shows them.
+    pub may_lack_partial_transactions: bool,
+}
+
+impl Recovery {
+    pub(super) fn of(survivor: &Survivor, plan: &Plan, changed: bool, torn: TornTransactions) -> Self {
+        let names = |torn: &Torn| torn.documents.iter().map(ToString::to_string).collect();
+        let recovered = Recovered {
+            cluster: plan.sole.cluster,
+            timeline: plan.sole.timeline,
+            scn: survivor.shards.iter().map(|shard| shard.reached.scn).min().unwrap_or(Scn::ZERO),
+            node: plan.sole.node,
             removed: plan.removed.clone(),
             changed,
             access: plan.access.clone(),
-            partial_transactions,
-        }
+            partial_transactions: torn.found.iter().map(names).collect(),
+        };
+        Self { recovered, may_lack_partial_transactions: torn.may_lack_some }
     }
 }

@@ -58,3 +58,7 @@ pub(super) const PURGE_POLL: Duration = Duration::from_millis(500);
 pub(super) const UNAVAILABLE_JOB_PATIENCE: Duration = Duration::from_secs(60);
 /// The longest pause before a maintenance job that waits or has failed tries again.
 pub(super) const STALLED_JOB_PAUSE_MAX: Duration = Duration::from_secs(10 * 60);
+/// How often the leader of shard 0 compares the wall clock with the retention clock.
+pub(super) const RETENTION_CLOCK_PAUSE: Duration = Duration::from_secs(2);
+/// How often it logs the time. The status shows no shorter gap.
+pub(super) const RETENTION_CLOCK_LOGGED_EVERY: Duration = Duration::from_secs(60 * 60);

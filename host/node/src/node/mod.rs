@@ -16,6 +16,7 @@ mod moment;
 pub mod propose;
 mod purge;
 pub mod refused;
+mod retention;
 pub mod session;
 pub mod shard;
 pub mod steps;

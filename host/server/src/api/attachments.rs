@@ -43,7 +43,7 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     let mut piece = api.put(FRAMES, "Takes a piece of a step of a transfer; the last piece gets the reply");
     piece.query::<PartParameters>().takes_as(CBOR).answers_as(200, CBOR).answers::<FrameReceived>(202);
     api.get(STORE, "Shows the store of attachments, and counts the files").answers::<StoreStatus>(200);
-    api.put(STORE, "Sets the store of attachments, or resumes deletion after a restore")
+    api.put(STORE, "Sets the store of attachments, or takes over after a restore")
         .takes::<StoreChange>()
         .answers_empty(204);
     api.get(VERIFICATION, "Reads and verifies the next attachments")

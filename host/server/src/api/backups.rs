@@ -3,9 +3,12 @@
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::routing::{delete, get, put};
+use axum::routing::{delete, get, post, put};
+use schemars::JsonSchema;
+use serde::Deserialize;
 use skerry_api::bodies::{ArchiveSpec, Backup, Backups, NewBackup, NewRestorePoint, RestorePoint, RestorePoints};
-use skerry_api::extract::Named;
+use skerry_api::custody::{KnownPlace, MadeBackup, PLACES, Places, ROLL_CALL, RollCall};
+use skerry_api::extract::{Named, Parameters};
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
@@ -14,14 +17,18 @@ use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{RestorePointName, Scn, Timeline};
 
 use super::milliseconds;
+use crate::archive::backups::SingleBackup;
 use crate::archive::base::Manifest;
 use crate::archive::inventory::Restorable;
 use crate::archive::{self, ArchiveService};
+use crate::shard::catalog::custody::Place;
 
 pub(super) fn routes(archive: ArchiveService) -> Router {
     Router::new()
         .route("/v1/backups", get(list).post(create_backup))
         .route("/v1/backups/archive", put(begin).delete(end))
+        .route(PLACES, get(places).delete(forget))
+        .route(ROLL_CALL, post(roll_call))
         .route("/v1/restore-points", get(points).post(create))
         .route("/v1/restore-points/{name}", delete(delete_point))
         .with_state(archive)
@@ -31,7 +38,13 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     // If there is no archive.
     const REFUSED: &[ProblemKind] = &[ProblemKind::Refused];
     api.get("/v1/backups", "Describes the archive and its backups").answers::<Backups>(200).problems(REFUSED);
-    api.post("/v1/backups", "Makes a backup in another store").takes::<NewBackup>().answers::<Backup>(201);
+    api.post("/v1/backups", "Makes a backup in another store").takes::<NewBackup>().answers::<MadeBackup>(201);
+    api.get(PLACES, "Lists the single backups and former stores that erasures must reach").answers::<Places>(200);
+    api.delete(PLACES, "Forgets a place that no longer exists")
+        .query::<PlaceParameters>()
+        .answers_empty(204)
+        .problems(REFUSED);
+    api.post(ROLL_CALL, "Asks whether another timeline uses the archive").answers::<RollCall>(200);
     api.put("/v1/backups/archive", "Starts archiving").takes::<ArchiveSpec>().answers_empty(202);
     api.delete("/v1/backups/archive", "Stops archiving").answers_empty(204);
     api.get("/v1/restore-points", "Lists restore points").answers::<RestorePoints>(200).problems(REFUSED);
@@ -58,8 +71,35 @@ fn backup(base: &Manifest) -> Backup {
 async fn create_backup(
     State(archive): State<ArchiveService>,
     JsonBody(NewBackup { url }): JsonBody<NewBackup>,
-) -> Result<(StatusCode, Json<Backup>), ProblemResponse> {
-    Ok((StatusCode::CREATED, Json(backup(&archive.create_backup(&url).await?))))
+) -> Result<(StatusCode, Json<MadeBackup>), ProblemResponse> {
+    let SingleBackup { manifest, lacking, lacking_count } = archive.back_up(&url).await?;
+    Ok((StatusCode::CREATED, Json(MadeBackup { backup: backup(&manifest), lacking, lacking_count })))
+}
+
+async fn places(State(archive): State<ArchiveService>) -> Result<Json<Places>, ProblemResponse> {
+    let describe = |place: Place| {
+        let kind = if let Place::Backups(_) = place { "backups" } else { "store" };
+        KnownPlace { url: place.url().to_owned(), kind: kind.to_owned() }
+    };
+    Ok(Json(Places { places: archive.places().await?.into_iter().map(describe).collect() }))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct PlaceParameters {
+    url: String,
+}
+
+async fn forget(
+    State(archive): State<ArchiveService>,
+    Parameters(PlaceParameters { url }): Parameters<PlaceParameters>,
+) -> Result<StatusCode, ProblemResponse> {
+    archive.forget_place(url).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn roll_call(State(archive): State<ArchiveService>) -> Result<Json<RollCall>, ProblemResponse> {
+    Ok(Json(RollCall { rival: archive.rival_in_archive().await? }))
 }
 
 async fn begin(

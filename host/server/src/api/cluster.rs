@@ -11,6 +11,7 @@ use openraft::async_runtime::WatchReceiver;
 use skerry_api::bodies::{
     Cluster, ClusterName, Drain, HotDocument, Member, NewMember, NodeHealth, Replacement, Shard, Transfer,
 };
+use skerry_api::custody::{CLOCK, CLOCK_CONFIRMATION, RetentionTime};
 use skerry_api::maintenance::{MAINTENANCE, Maintenance, StalledJob};
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
@@ -45,6 +46,8 @@ pub(super) fn routes(node: Node, membership: MembershipService) -> Router {
                 .route("/v1/cluster/name", put(set_name))
                 .route("/v1/cluster/hot", get(hot))
                 .route(MAINTENANCE, get(maintenance))
+                .route(CLOCK, get(clock))
+                .route(CLOCK_CONFIRMATION, post(confirm_clock))
                 .route("/readyz", get(ready))
                 .with_state(node),
         )
@@ -56,6 +59,8 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     let mut hot = api.get("/v1/cluster/hot", "Lists documents for which requests have waited within the last minute");
     hot.answers::<Vec<HotDocument>>(200);
     api.get(MAINTENANCE, "Lists the maintenance jobs that wait or fail").answers::<Maintenance>(200);
+    api.get(CLOCK, "Shows the time by which data is deleted").answers::<RetentionTime>(200);
+    api.post(CLOCK_CONFIRMATION, "Lets the time count that has passed without the cluster").answers_empty(204);
     api.post("/v1/cluster/members/{id}", "Adds a node").takes::<NewMember>().answers_empty(202);
     api.delete("/v1/cluster/members/{id}", "Removes a node").answers_empty(202);
     let mut drain = api.post("/v1/cluster/members/{id}/drain", "Drains a node, or lets it lead shards again");
@@ -65,6 +70,16 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     let mut transfer = api.post("/v1/cluster/transfer-leader", "Transfers a shard to another leader");
     transfer.takes::<Transfer>().answers_empty(204);
     api.get("/readyz", "Succeeds once this node has caught up with all shards").answers_empty(204);
+}
+
+async fn clock(State(node): State<Node>) -> Result<Json<RetentionTime>, ProblemResponse> {
+    node.newest_catalog().await?;
+    Ok(Json(RetentionTime { retention_time: super::milliseconds(node.retention_now()?.millis()) }))
+}
+
+async fn confirm_clock(State(node): State<Node>) -> Result<StatusCode, ProblemResponse> {
+    node.confirm_clock().await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 async fn set_name(

@@ -8,14 +8,16 @@ use axum::routing::{get, post};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use skerry_api::extract::{AtDocument, Named, Parameters};
-use skerry_api::lifecycle::{CollectionSize, ErasedKeys, ErasureStatus, ExpiryRule, ExpiryStatus};
+use skerry_api::lifecycle::{
+    CollectionSize, ErasedKeys, ErasedPage, ErasureStatus, ExpiryRule, ExpiryStatus, Incarnation,
+};
 use skerry_api::limits::BULK_WRITES_MAX;
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::Json;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::request::Address;
+use skerry_model::request::{Address, Moment};
 use skerry_model::{CollectionName, DocumentKey};
 
 use crate::lifecycle::LifecycleService;
@@ -26,6 +28,7 @@ const ERASE_MANY: &str = "/v1/collections/{collection}/erase";
 const ERASE_HISTORY: &str = "/v1/collections/{collection}/documents/{key}/erase-history";
 const ERASE_HISTORIES: &str = "/v1/collections/{collection}/erase-history";
 const ERASURES: &str = "/v1/erasures";
+const ERASED: &str = "/v1/collections/{collection}/erased";
 const EXPIRY: &str = "/v1/collections/{collection}/expiry";
 const SIZE: &str = "/v1/collections/{collection}/size";
 
@@ -42,6 +45,7 @@ pub(super) fn routes(lifecycle: LifecycleService) -> Router {
         .route(ERASE_HISTORY, one(ErasureScope::History))
         .route(ERASE_HISTORIES, many(ErasureScope::History))
         .route(ERASURES, get(status))
+        .route(ERASED, get(erased))
         .route(EXPIRY, get(expiry).put(set).delete(|service, Named(name)| set_expiry(service, name, None)))
         .route(SIZE, get(size))
         .with_state(lifecycle)
@@ -62,6 +66,11 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
         .problems(OF_HISTORY);
     let mut status = api.get(ERASURES, "Says where copies of erased content may remain");
     status.query::<StatusParameters>().answers::<ErasureStatus>(200).problems(&[DocumentNotFound]);
+    let mut erased = api.get(ERASED, "Lists the keys whose erasures apply to a collection");
+    erased
+        .query::<ErasedParameters>()
+        .answers::<ErasedPage>(200)
+        .problems(&[CollectionNotFound, ProblemKind::PastHorizon]);
     api.get(EXPIRY, "Shows the expiry of a collection").answers::<ExpiryStatus>(200).problems(&[CollectionNotFound]);
     let mut set = api.put(EXPIRY, "Deletes each document some time after the moment in one of its fields");
     set.takes::<ExpiryRule>().answers_empty(204).problems(&[CollectionNotFound, NotWritableHere]);
@@ -109,6 +118,31 @@ async fn status(
         return Err(Problem::new(ProblemKind::Malformed, "give both collection and key, or neither").into());
     }
     Ok(Json(service.erasure_status(collection.zip(key).map(|(collection, key)| Address { collection, key })).await?))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ErasedParameters {
+    /// Means the collection that had the name at this moment.
+    as_of: Option<String>,
+    /// Means a collection that was created at this SCN.
+    born: Option<String>,
+    after: Option<String>,
+}
+
+async fn erased(
+    State(service): State<LifecycleService>,
+    Named(name): Named<CollectionName>,
+    Parameters(ErasedParameters { as_of, born, after }): Parameters<ErasedParameters>,
+) -> Result<Json<ErasedPage>, ProblemResponse> {
+    let moment = as_of.map(Moment);
+    let of = match (&moment, &born) {
+        (None, None) => Incarnation::Present,
+        (Some(moment), None) => Incarnation::AsOf(moment),
+        (None, Some(scn)) => Incarnation::Born(scn),
+        (Some(_), Some(_)) => return Err(Problem::new(ProblemKind::Malformed, "give as_of or born, not both").into()),
+    };
+    Ok(Json(service.erased_keys(&name, of, after.as_deref()).await?))
 }
 
 async fn expiry(

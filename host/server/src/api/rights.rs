@@ -23,7 +23,7 @@ pub(super) fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
         (
             true,
             ["v1", "cluster"]
-            | ["v1", "cluster", "maintenance"]
+            | ["v1", "cluster", "maintenance" | "clock"]
             | ["v1", "attachments", "store"]
             | ["v1", "replicas"]
             | ["v1", "replicas", _]
@@ -32,6 +32,9 @@ pub(super) fn needed(method: &Method, uri: &Uri) -> Result<Needed, Problem> {
         (false, ["v1", "link"]) | (_, ["v1", "link", "frames", _]) => Right::Peer,
         (false, ["v1", "collections", name, "restore"]) => {
             Right::Write(Some(Entry { collection: name.parse()?, prefix: String::new() }))
+        }
+        (true, ["v1", "collections", name, "erased"]) => {
+            Right::Read(Some(Entry { collection: name.parse()?, prefix: String::new() }))
         }
         (true, ["v1", "collections", name, "expiry" | "settings"]) => return Ok(Needed::Some(Some(name.parse()?))),
         (true, ["v1", "changes" | "conflicts"]) => Right::Read(part_in_query(uri, None)?),

@@ -48,6 +48,8 @@ struct RestoreParameters {
     /// The id of the restore.
     #[schemars(regex(pattern = restores::ID))]
     restore: String,
+    /// The SCN at which the original was created. The erasures of its name since then apply to the restored collection.
+    born: Option<String>,
 }
 
 async fn show(
@@ -70,16 +72,23 @@ async fn show(
 async fn restore(
     State(services): State<Services>,
     Named(name): Named<CollectionName>,
-    Parameters(RestoreParameters { restore }): Parameters<RestoreParameters>,
+    Parameters(RestoreParameters { restore, born }): Parameters<RestoreParameters>,
     JsonBody(settings): JsonBody<Settings>,
 ) -> Result<StatusCode, ProblemResponse> {
     let id = restore.parse()?;
+    let born = born
+        .map(|scn| scn.parse())
+        .transpose()
+        .map_err(|_| Problem::new(ProblemKind::Malformed, "born must be an SCN"))?;
     let settings = checked(&services, settings).await?;
     if services.node.newest_catalog().await?.settings(&name).is_some_and(|present| !only_adds(&present, &settings)) {
         let detail = format!("collection {name} already exists with other settings, and a restore replaces none");
         return Err(Problem::new(ProblemKind::CollectionExists, detail).into());
     }
-    services.transactions.begin_restore(&name, settings.restoration(&name, id)).await?;
+    services.transactions.begin_restore(&name, settings.restoration(&name, id, born)).await?;
+    if born.is_some() {
+        services.lifecycle().repeat_erasures().await?;
+    }
     Ok(StatusCode::NO_CONTENT)
 }
 

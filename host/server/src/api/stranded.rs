@@ -172,10 +172,10 @@ fn damaged(id: Nonce, error: &document::Error) -> Problem {
 fn describe(id: Nonce, document: stranded::StrandedDocument) -> Result<StrandedWithClaim, document::Error> {
     let document = StrandedDocument {
         id: id.to_string(),
+        kind: document.kind().to_owned(),
         collection: document.at.collection,
         key: document.at.key,
         time: document.time_ms,
-        kind: document.cause.name().to_owned(),
         detail: document.reason,
         value: document.content.map(|view| view.object()).transpose()?,
     };

@@ -45,6 +45,7 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
     tasks.spawn(compare_histories(node.clone()));
     tasks.spawn(announce(node.clone(), membership.clone(), own_address));
     tasks.spawn(node.clone().watch_fitness());
+    tasks.spawn(node.keep_time());
     tasks.spawn(membership.clone().recopy_when_asked());
     tasks.spawn(membership.clone().raise_format());
     if node.peers().founding().secret.is_none() {
@@ -62,6 +63,7 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
         .duties()
         .into_iter()
         .chain(services.attachments().duties())
+        .chain(archive.duties())
         .for_each(|duty| drop(tasks.spawn(duty)));
     tasks.spawn(collect_contacts(services.documents.clone(), sync.clone()));
     for (shard, submitted) in node.shards().iter().zip(submitted) {

@@ -6,15 +6,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use skerry_model::Scn;
 use skerry_model::problem::Problem;
+use skerry_model::request::Conditions;
 use tokio::time::Instant;
 
-use super::base::{self, BackupJob, Manifest, ShardRows};
+use super::base::{self, BackupJob, Contents, Manifest, ShardRows};
+use super::files::references;
 use super::names::Line;
 use super::store::{self, Store};
 use super::{ArchiveService, Error, Proof, refusal};
 use crate::archive::limits::{
-    ARCHIVE_PAUSE, ARCHIVE_RETRY_PAUSE, BASE_EVERY, BASE_LOG_BYTES_MIN, INVENTORY_EVERY, PROOF_LOOK_EVERY,
+    ARCHIVE_PAUSE, ARCHIVE_RETRY_PAUSE, BASE_EVERY, BASE_LOG_BYTES_MIN, INVENTORY_EVERY, LOST_FILES_NAMED_MAX,
+    PROOF_LOOK_EVERY,
 };
+use crate::shard::catalog::change::SettingStep;
+use crate::shard::catalog::custody::CustodyStep;
+use crate::shard::format::Format;
 use crate::shard::keys::archived::{ArchivedLog, EntryChain};
 
 /// The base backups in one store.
@@ -33,6 +39,15 @@ struct Bases {
     next_look: Instant,
     /// When the store is listed again, to find lost objects.
     next_inventory: Instant,
+}
+
+/// A backup apart from the archive.
+#[doc(hidden)]
+pub struct SingleBackup {
+    pub manifest: Manifest,
+    /// One sentence for each of the first files that the store of attachments has lost.
+    pub lacking: Vec<String>,
+    pub lacking_count: usize,
 }
 
 impl ArchiveService {
@@ -102,7 +117,9 @@ impl ArchiveService {
                 }
                 let log_bytes = archived.iter().map(|archived| archived.bytes);
                 let may_wait = || self.url_if_leader().as_ref() == Some(&known.url) && !self.0.node.disk().is_low();
-                let (rows, job) = (self.rows().await?, self.job(&store, &may_wait));
+                let rows = self.rows().await?;
+                let url = known.url.clone();
+                let job = self.job(&store, &url, &may_wait);
                 self.store_rows(&job, rows, log_bytes).await.inspect_err(|_| known.failed = Some(job.name.clone()))?
             }
         };
@@ -124,6 +141,9 @@ impl ArchiveService {
             if let Err(error) = self.note_loss(store).await {
                 tracing::warn!(%error, "cannot look for lost objects in the archive");
             }
+            if let Err(problem) = self.repair_markers(&known.url, false).await {
+                tracing::warn!(%problem, "cannot look for lost markers of erasures in the archive");
+            }
             known.next_inventory = Instant::now() + INVENTORY_EVERY;
         }
         if known.next_look <= Instant::now() {
@@ -144,6 +164,7 @@ impl ArchiveService {
             if let Some(new) = note.as_ref().filter(|note| known.refusal.as_ref() != Some(note)) {
                 tracing::error!(why = ?new, "the archive is damaged: making a new base backup");
                 known.newest = None;
+                self.repair_markers(&known.url, true).await?;
             }
             (known.refusal, known.next_look) = (note, Instant::now() + PROOF_LOOK_EVERY);
         }
@@ -155,8 +176,23 @@ impl ArchiveService {
     /// # Errors
     /// A problem that says why the store cannot be used, or the backup not be made.
     pub async fn create_backup(&self, url: &str) -> Result<Manifest, Problem> {
+        Ok(self.back_up(url).await?.manifest)
+    }
+
+    /// Like [`Self::create_backup`], with the files that the backup lacks.
+    #[doc(hidden)]
+    pub async fn back_up(&self, url: &str) -> Result<SingleBackup, Problem> {
         let store = self.claim(url).await?;
         let node = &self.0.node;
+        // Logged first, so that no erasure misses the backup, and so that a cluster which is restored from it knows it.
+        let has_files = node.newest_catalog().await?.format >= Format::CUSTODY;
+        if has_files {
+            let step = SettingStep::Custody(CustodyStep::AddBackups(url.to_owned()));
+            node.take_step(step.into(), &Conditions::default()).await?;
+            self.introduce(&self.open_source(&self.backups_at(url)).await?).await?;
+            // The folder may have been emptied since the last backup.
+            self.0.marked.lock().retain(|(marked, _), _| marked != url);
+        }
         // This node then has every write that was answered before.
         node.present_scn().await?;
         let rows = self.rows().await?;
@@ -176,8 +212,15 @@ impl ArchiveService {
             }
         }
         // The client waits, and should learn of a failure soon.
-        let job = self.job(&store, &|| false);
-        let made = self.store_rows(&job, rows, std::iter::repeat(0)).await;
+        let job = self.job(&store, url, &|| false);
+        let made = async {
+            let manifest = self.store_rows(&job, rows, std::iter::repeat(0)).await?;
+            let mut lacking = if has_files { self.back_up_files(url).await? } else { Vec::new() };
+            let lacking_count = lacking.len();
+            lacking.truncate(LOST_FILES_NAMED_MAX);
+            Ok::<_, Problem>(SingleBackup { manifest, lacking, lacking_count })
+        };
+        let made = made.await;
         if made.is_err() {
             base::discard(&store, job.line, &job.name).await;
         }
@@ -185,7 +228,7 @@ impl ArchiveService {
         for (shard, segment) in segments {
             self.store_segment(&store, shard, segment).await?;
         }
-        base::store_manifest(&store, &made).await.map_err(Error::from)?;
+        base::store_manifest(&store, &made.manifest).await.map_err(Error::from)?;
         Ok(made)
     }
 
@@ -195,10 +238,10 @@ impl ArchiveService {
         Ok(futures::future::try_join_all(rows).await?)
     }
 
-    fn job<'a>(&self, store: &'a Store, may_wait: &'a (dyn Fn() -> bool + Sync)) -> BackupJob<'a> {
+    fn job<'a>(&self, store: &'a Store, url: &'a str, may_wait: &'a (dyn Fn() -> bool + Sync)) -> BackupJob<'a> {
         let node = &self.0.node;
         let name = format!("{:020}-{}", Scn::at_millis(node.clock().now_ms()).bits(), node.id());
-        BackupJob { store, line: self.line(), name, may_wait }
+        BackupJob { store, url, line: self.line(), name, may_wait }
     }
 
     /// Stores the rows of all shards. `log_bytes` are the sizes of their archived logs.
@@ -215,17 +258,34 @@ impl ArchiveService {
             shards.push(rows.store(job, node.readers(), log_bytes).await?);
         }
         let Line { cluster, timeline } = job.line;
-        Ok(Manifest::new((cluster, timeline), job.name.clone(), node.clock().now_ms(), node.members_now(), shards))
+        let contents = self.store_contents(job).await?;
+        Ok(Manifest::new((cluster, timeline), job.name.clone(), node.clock().now_ms(), node.members_now(), shards)
+            .with(contents))
+    }
+
+    /// Stores the lists of files and the markers of erasures. `None` while some nodes could not copy their files.
+    async fn store_contents(&self, job: &BackupJob<'_>) -> Result<Option<Contents>, Error> {
+        if self.0.node.catalog_shard().state.catalog().format < Format::CUSTODY {
+            return Ok(None);
+        }
+        let folder = format!("{}/{}", job.line.bases(), job.name);
+        let mut contents = Contents::default();
+        for shard in self.0.node.shards() {
+            contents.file_lists.extend(references::put_for_base(job.store, &folder, &shard.state).await?);
+            contents.erased_up_to.push(self.store_markers_at(job.url, shard).await?);
+        }
+        Ok(Some(contents))
     }
 
     /// Whether another base backup must be made: after a gap, when the log since the last one is larger than it, or a day
-    /// after it if anything was written.
+    /// after it if anything was written. After an upgrade, one is due that has the files.
     fn is_due(&self, newest: &Manifest, archived: &[ArchivedLog]) -> bool {
         let since = newest.shards.iter().zip(archived);
         let log_bytes: u64 = since.map(|(base, archived)| archived.bytes.saturating_sub(base.log_bytes)).sum();
         let age = Duration::from_millis(self.0.node.clock().now_ms().saturating_sub(newest.made_ms));
         let was_written = self.0.node.shards().iter().any(|shard| shard.state.progress().content > newest.scn);
         !newest.is_continued(archived)
+            || (self.archives_files() && newest.file_lists().is_none())
             || log_bytes > newest.bytes().max(BASE_LOG_BYTES_MIN)
             || (age >= BASE_EVERY && was_written)
     }

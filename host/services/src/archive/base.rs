@@ -10,7 +10,7 @@ use std::io::Read as _;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use skerry_model::memory::Share;
-use skerry_model::{ClusterId, NodeId, Scn, ShardId, Timeline};
+use skerry_model::{ClusterId, NodeId, Scn, ShardId, Timeline, VersionId};
 use tokio::time::{Instant, sleep};
 
 use super::names::Line;
@@ -67,6 +67,18 @@ pub struct Manifest {
     pub members: BTreeMap<NodeId, NodeAddress>,
     /// In the order of their ids.
     pub shards: Vec<ShardBase>,
+    /// `None` before format 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    contents: Option<Contents>,
+}
+
+/// What belongs to a base backup beside its rows.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(super) struct Contents {
+    /// The names of the objects that list its files.
+    pub(super) file_lists: Vec<String>,
+    /// For each shard, the version up to which its timeline had stored the markers of all erasures.
+    pub(super) erased_up_to: Vec<VersionId>,
 }
 
 /// The rows of one shard.
@@ -105,7 +117,21 @@ impl Manifest {
         shards: Vec<ShardBase>,
     ) -> Self {
         let scn = shards.iter().map(|shard| shard.scn).max().unwrap_or(Scn::ZERO);
-        Self { format: FORMAT, cluster, timeline, job, scn, made_ms, members, shards }
+        Self { format: FORMAT, cluster, timeline, job, scn, made_ms, members, shards, contents: None }
+    }
+
+    pub(super) fn with(self, contents: Option<Contents>) -> Self {
+        Self { contents, ..self }
+    }
+
+    /// `None` if the backup leaves its files in the store of attachments.
+    pub(super) fn file_lists(&self) -> Option<&[String]> {
+        self.contents.as_ref().map(|contents| &contents.file_lists[..])
+    }
+
+    pub(super) fn erased_up_to(&self, shard: ShardId) -> VersionId {
+        let of_shard = self.contents.as_ref().and_then(|contents| contents.erased_up_to.get(usize::from(shard.get())));
+        of_shard.copied().unwrap_or(VersionId::ZERO)
     }
 
     /// Whether this manifest belongs into the folder `job` of a timeline, and has each shard once, in their order.
@@ -148,6 +174,7 @@ fn chunk_name(line: Line, job: &str, shard: ShardId, number: usize, digest: &[u8
 /// A base backup whose chunks are being stored.
 pub(super) struct BackupJob<'a> {
     pub(super) store: &'a Store,
+    pub(super) url: &'a str,
     pub(super) line: Line,
     /// The folder of the backup.
     pub(super) name: String,

@@ -2,6 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use super::store::NodeStores;
+
+/// The folders that are moved to their place before the log.
+const BEFORE_LOG: [&str; 2] = [NodeStores::FOLDER, "state"];
 /// The subfolder for an unfinished restore, if the data folder exists already.
 const UNFINISHED: &str = "restore.unfinished";
 
@@ -27,12 +31,15 @@ pub struct UnfinishedFolder {
 
 impl UnfinishedFolder {
     /// Prepares a restore into `data`, which is empty or does not exist.
-    pub(super) fn begin(data: &Path) -> Result<Self, Error> {
+    #[doc(hidden)]
+    pub fn begin(data: &Path) -> Result<Self, Error> {
         let inside = data.join(UNFINISHED);
-        // An earlier restore was interrupted between moving its two databases.
+        // An earlier restore was interrupted while it moved its folders.
         let is_only_in = |one: &Path, other: &Path, name: &str| one.join(name).exists() && !other.join(name).exists();
-        if is_only_in(&inside, data, "log") && is_only_in(data, &inside, "state") {
-            std::fs::remove_dir_all(data.join("state")).map_err(failed(data))?;
+        for name in BEFORE_LOG {
+            if is_only_in(&inside, data, "log") && is_only_in(data, &inside, name) {
+                std::fs::remove_dir_all(data.join(name)).map_err(failed(data))?;
+            }
         }
         let is_data = |entry: std::fs::DirEntry| entry.file_name() != "lost+found" && entry.file_name() != UNFINISHED;
         if data.read_dir().is_ok_and(|entries| entries.flatten().any(is_data)) {
@@ -58,13 +65,22 @@ impl UnfinishedFolder {
         self.path.join("state")
     }
 
+    /// The folder in which the restore works.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// Moves the closed databases into the data folder.
     pub(super) fn finish(self) -> Result<(), Error> {
         if !self.path.starts_with(&self.data) {
             return std::fs::rename(&self.path, &self.data).map_err(failed(&self.data));
         }
         // The log has the identity of the node, so it comes last.
-        std::fs::rename(self.state(), self.data.join("state")).map_err(failed(&self.data))?;
+        for name in BEFORE_LOG.into_iter().filter(|name| self.path.join(name).exists()) {
+            std::fs::rename(self.path.join(name), self.data.join(name)).map_err(failed(&self.data))?;
+        }
         std::fs::rename(self.log(), self.data.join("log")).map_err(failed(&self.data))
     }
 }

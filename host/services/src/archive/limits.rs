@@ -77,3 +77,33 @@ const _: () = assert!(STORE_TIMEOUT.as_secs() > DELEGATED_UPLOAD_WAIT.as_secs())
 const _: () = assert!(NODE_BULK_SILENCE_MAX.as_secs() > STORE_TIMEOUT.as_secs());
 /// Markers of erased documents in one object.
 pub(super) const MARKERS_MAX: usize = 1_000;
+/// Rows of files that are read at once. Each has at most 40 KiB.
+pub(crate) const FILES_STEP: usize = 64;
+/// Parts of files that a node copies at once. The rest of the requests to a store stay free for the log and for clients.
+pub(crate) const COPIED_PARTS_MAX: usize = 12;
+const _: () = assert!(COPIED_PARTS_MAX < STORE_REQUESTS_MAX);
+/// How often the files of a shard are compared with the archive, and the whole ledger of erasures with all places.
+pub(super) const FILE_PASS_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
+/// How often a long copy logs its progress.
+pub(crate) const FILE_PROGRESS_EVERY: Duration = Duration::from_secs(2);
+/// Uploads in one list of a base backup, apart from its last page.
+pub(super) const LISTED_UPLOADS_MAX: usize = 100_000;
+/// Clients of further stores that a node keeps open.
+pub(super) const OPEN_STORES_MAX: usize = 32;
+/// How long the result of a probe of the store of attachments is kept.
+pub(super) const PROBE_KEPT: Duration = Duration::from_secs(60);
+/// How long a single backup or a former place may take to answer.
+pub(super) const PLACE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause before such a place is tried again.
+pub(super) const PLACE_RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// Such places that are visited at once.
+pub(crate) const PLACES_AT_ONCE: usize = 8;
+/// How often a timeline looks whether another one calls.
+pub(super) const CALL_POLL: Duration = Duration::from_secs(5);
+/// How long a call waits for replies.
+pub(super) const CALL_WAIT: Duration = Duration::from_secs(15);
+const _: () = assert!(CALL_WAIT.as_secs() >= 3 * CALL_POLL.as_secs());
+/// The latest single backups in which a cluster without an archive looks for calls.
+pub(super) const POLLED_BACKUPS_MAX: usize = 4;
+/// The files that a backup or a restore names because they are lost. It counts the others.
+pub(crate) const LOST_FILES_NAMED_MAX: usize = 1_000;

@@ -11,6 +11,9 @@
 //! CLUSTER/TIMELINE/restore-points/NAME                             a name for a moment
 //! CLUSTER/TIMELINE/proven                                          when the archive was last restored for a test
 //! CLUSTER/TIMELINE/refused                                         which object is damaged or lost; else missing
+//! CLUSTER/files/…                                                  the attached files, see `files/mod.rs`
+//! CLUSTER/erased/…                                                 the markers of erased documents, see `erasures/mod.rs`
+//! CLUSTER/timelines/…                                              which timelines run, see `roll_call.rs`
 //! ```
 //!
 //! # How the log gets there
@@ -35,7 +38,7 @@
 //!
 //! 1. `route.rs` chooses a base backup and the segments up to the wanted moment.
 //! 2. `Archive::restore` applies them with the state machine of a running node, and checks their hashes. It erases again what the markers
-//!    name (`erasures.rs`).
+//!    name (`restore/erasures.rs`), and copies the files (`restore/files.rs`).
 //! 3. `StoppedNode::make_sole_member` (`host/node/src/lost_quorum/mod.rs`) makes the folder a cluster of one node. `skerry recover` begins
 //!    here, with the folder of a surviving node.
 //! 4. The folder may lack acknowledged writes. So the cluster begins a new timeline, which fences off the nodes, pushes, cursors and ETags
@@ -51,7 +54,7 @@ pub mod backups;
 pub mod base;
 mod delegated;
 pub mod encryption;
-mod erasures;
+pub(crate) mod erasures;
 pub(crate) mod files;
 pub mod folder;
 pub mod inventory;
@@ -60,6 +63,7 @@ mod log;
 pub mod names;
 pub mod prune;
 pub mod restore;
+mod roll_call;
 pub mod route;
 pub mod segment;
 pub mod store;
@@ -69,6 +73,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use skerry_model::archive::WhenFull;
@@ -243,6 +248,15 @@ impl ArchiveService {
         }))
     }
 
+    /// The maintenance jobs of a node. They run until it stops.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn duties(&self) -> Vec<BoxFuture<'static, ()>> {
+        let of_shards =
+            self.0.node.shards().iter().flat_map(|shard| [self.archive_files(shard), self.erase_in_stores(shard)]);
+        of_shards.chain([self.answer_calls()]).collect()
+    }
+
     /// Archives the cluster in a store from now on. Checks first that this node can use the store. If the archive is there
     /// already, checks that the store has lost nothing.
     ///
@@ -256,9 +270,12 @@ impl ArchiveService {
             // The store is not claimed again: an empty folder may be the mount point of a disk that is missing.
             let store = self.open(&url).await?;
             store.check(&self.line().about(store.is_encrypted())).await.map_err(Error::from)?;
+            self.repair_markers(&url, false).await?;
             return Ok(self.note_loss(&store).await?);
         }
         self.claim(&url).await?;
+        // The folder may have been emptied since it was last used.
+        self.0.marked.lock().retain(|(marked, _), _| *marked != url);
         self.set(Some(url)).await
     }
 
@@ -388,6 +405,7 @@ impl ArchiveService {
         }
         let scn = self.0.node.present_scn().await?;
         self.archive_all(scn).await?;
+        self.await_files(scn).await?;
         self.prove(&store, scn).await?;
         let point = RestorePoint { name, scn, made_ms: self.0.node.clock().now_ms() };
         let object = serde_json::to_vec(&point).expect("it has no maps");

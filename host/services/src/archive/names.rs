@@ -17,7 +17,7 @@ impl Line {
     /// A text that explains the cluster's folder. If it is missing, this is not the archive that the cluster has begun.
     #[must_use]
     pub fn about(&self, is_encrypted: bool) -> String {
-        format!("{}/about{}", self.cluster, if is_encrypted { "-encrypted" } else { "" })
+        about(self.cluster, is_encrypted)
     }
 
     /// The folder with the segments of a shard's log.
@@ -44,16 +44,15 @@ impl Line {
         format!("{self}/refused")
     }
 
-    /// The folder with the markers of erased documents. It belongs to all timelines, and is never pruned.
-    pub(super) fn markers(&self) -> String {
-        format!("{}/erased", self.cluster)
-    }
-
     /// The folder with the restore points.
     #[must_use]
     pub fn points(&self) -> String {
         format!("{self}/restore-points")
     }
+}
+
+pub(super) fn about(cluster: ClusterId, is_encrypted: bool) -> String {
+    format!("{cluster}/about{}", if is_encrypted { "-encrypted" } else { "" })
 }
 
 impl fmt::Display for Line {

@@ -6,6 +6,7 @@
 use skerry_model::Scn;
 
 use super::base::Manifest;
+use super::files::references;
 use super::names::SegmentName;
 
 /// What an archive has of one timeline.
@@ -53,6 +54,7 @@ fn is_before(object: &str, base: &Manifest) -> bool {
             let last = name.parse::<SegmentName>().ok().map(|name| name.last);
             of_shard.zip(last).is_some_and(|(shard, last)| last <= shard.index)
         }
+        (Some("files"), Some(shard), Some(name)) => references::is_before(shard, name, base),
         _ => false,
     }
 }

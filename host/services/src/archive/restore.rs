@@ -7,11 +7,14 @@
 //! 3. [`StoppedNode::make_sole_member`] makes the folder a cluster of one node, on a new timeline.
 //!
 //! Access that the archive knows to have ended after the moment stays ended (`restore/access.rs`), and erased
-//! documents stay erased (`erasures.rs`).
+//! documents stay erased (`restore/erasures.rs`). The attached files come from the archive too (`restore/files.rs`).
 //!
 //! All this happens in an [`UnfinishedFolder`].
 
 mod access;
+mod erasures;
+mod files;
+mod pruning;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,12 +29,20 @@ use skerry_store::fjall::{FjallRaftLog, FjallState};
 use skerry_store::{LogDb, LogWriter, Mode, StateDb, StateWriter};
 use tokio::sync::watch;
 
+use self::erasures::Unrepeated;
+#[doc(hidden)]
+pub use self::erasures::{IncompleteErasures, SkippedErasures};
+use self::files::FileRestore;
+#[doc(hidden)]
+pub use self::files::{FileOptions, FileUse, RestoredFiles};
+#[doc(hidden)]
+pub use self::pruning::{PruneScope, Pruned};
 use super::base::{self, Manifest, ShardBase};
 use super::folder::{self, UnfinishedFolder};
 use super::names::{Line, SegmentName};
 use super::route::{self, Route};
 use super::store::{self, Store};
-use super::{Proof, RestorePoint, prune, refusal, restore_points, segment, segments};
+use super::{Proof, RestorePoint, restore_points, segment, segments};
 use crate::archive::limits::RESTORE_READS;
 use crate::consensus::identity::{self, Identities, Identity};
 use crate::consensus::limits::SNAPSHOT_CHUNK_BYTES;
@@ -39,7 +50,7 @@ use crate::consensus::network::hello::Founding;
 use crate::consensus::snapshot::{self, Generations};
 use crate::consensus::state_machine::{self, Parts, ShardState, StateMachine};
 use crate::env::executor::{Executor, Threads};
-use crate::lost_quorum::{self, Choices, LaterAccess, Recovered, StoppedNode};
+use crate::lost_quorum::{self, Choices, Inheritance, Recovered, StoppedNode};
 use crate::shard::keys::header;
 use crate::shard::live::LiveDocuments;
 use crate::shard::raft::{Command, Entry, LogId, NodeAddress};
@@ -155,6 +166,29 @@ impl Target {
     }
 }
 
+/// All that an operator chooses for a restore.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct Request {
+    /// `None` for the end of the archive.
+    pub to: Option<Scn>,
+    pub target: Target,
+    /// `None` leaves the cluster with the store of attachments that it had.
+    pub files: Option<FileOptions>,
+    /// Whether the restore goes on although markers of erased documents are lost.
+    pub accepts_incomplete_erasures: bool,
+}
+
+/// The result of a restore.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+pub struct Restoration {
+    pub recovered: Recovered,
+    pub files: RestoredFiles,
+    pub incomplete_erasures: Vec<IncompleteErasures>,
+    pub skipped_erasures: Vec<SkippedErasures>,
+}
+
 /// Where the data is restored. A simulation uses databases in memory.
 pub struct Databases {
     pub log: Arc<dyn LogDb>,
@@ -259,41 +293,8 @@ impl Archive {
         Ok(self.store.put(&self.line.refusal(), why.into()).await?)
     }
 
-    /// Deletes everything that is not needed to restore a moment since `since` or a restore point. `all` are the
-    /// timelines of one cluster, as [`Self::all`] returns them. Returns how many objects were deleted. If this is
-    /// interrupted, the archive is whole, and the next call deletes the rest.
-    ///
-    /// `running` is the timeline of the running cluster. It is never deleted completely. If it is `None`, no timeline
-    /// is. The archive alone cannot tell an idle cluster from one that has ended.
-    ///
-    /// # Errors
-    /// [`Error::Store`]. [`Error::Damaged`] after all other timelines are pruned.
-    pub async fn prune(all: &[Self], since: Scn, running: Option<Timeline>) -> Result<u64, Error> {
-        let (mut deleted, mut damaged) = (0, None);
-        for (at, archive) in all.iter().enumerate() {
-            // If the next timeline began while this one went on, it belongs to another cluster that was restored.
-            let next = all.get(at + 1).and_then(|next| next.bases.first()).map(|base| base.scn);
-            let next = next.filter(|next| archive.last().is_some_and(|last| last < *next));
-            let next = next.filter(|_| running.is_some_and(|running| running != archive.timeline()));
-            if next.is_none_or(|next| next > since) && refusal(&archive.store, archive.line).await?.is_some() {
-                damaged = Some(archive.timeline());
-                continue;
-            }
-            let objects = archive.store.list(&archive.line.to_string()).await?;
-            let objects: Vec<String> = objects.into_iter().map(|object| object.name).collect();
-            let content = prune::Content {
-                objects: &objects,
-                bases: &archive.bases,
-                points: archive.points.iter().map(|point| point.scn).collect(),
-                next,
-            };
-            let unneeded = prune::unneeded(&content, since);
-            let (manifests, rest) = unneeded.split_at(unneeded.partition_point(|object| prune::is_manifest(object)));
-            archive.store.delete_all(manifests).await?;
-            archive.store.delete_all(rest).await?;
-            deleted += unneeded.len() as u64;
-        }
-        damaged.map_or(Ok(deleted), |timeline| Err(Error::Damaged(timeline)))
+    pub(super) const fn store(&self) -> &Store {
+        &self.store
     }
 
     /// The last moment that all shards reach. `None` without a base backup.
@@ -367,16 +368,28 @@ impl Archive {
         environment: (&dyn Clock, &dyn Random),
         tell: impl Fn(Progress),
     ) -> Result<Recovered, Error> {
-        let folder = UnfinishedFolder::begin(folder)?;
+        let request = Request { to, target, files: None, accepts_incomplete_erasures: false };
+        Ok(self.restore_folder(request, UnfinishedFolder::begin(folder)?, environment, tell).await?.recovered)
+    }
+
+    /// Like [`Self::restore`], with all choices, and with the whole report.
+    #[doc(hidden)]
+    pub async fn restore_folder(
+        &self,
+        request: Request,
+        folder: UnfinishedFolder,
+        environment: (&dyn Clock, &dyn Random),
+        tell: impl Fn(Progress),
+    ) -> Result<Restoration, Error> {
         let databases = Databases {
             log: Arc::new(FjallRaftLog::open(&folder.log())?),
             state: Arc::new(FjallState::open(&folder.state())?),
             executor: Arc::new(Threads::new(1)),
             mode: Mode::Thread,
         };
-        let recovered = self.restore_into(to, target, databases, environment, tell).await?;
+        let restoration = self.restore_databases(request, databases, environment, tell).await?;
         folder.finish()?;
-        Ok(recovered)
+        Ok(restoration)
     }
 
     /// This archive without the base backup that a restore of `to` begins with. `None` unless an older backup and the log
@@ -400,31 +413,63 @@ impl Archive {
         environment: (&dyn Clock, &dyn Random),
         tell: impl Fn(Progress),
     ) -> Result<Recovered, Error> {
+        let request = Request { to, target, files: None, accepts_incomplete_erasures: false };
+        Ok(self.restore_databases(request, databases, environment, tell).await?.recovered)
+    }
+
+    /// Like [`Self::restore_into`], with all choices, and with the whole report.
+    #[doc(hidden)]
+    pub async fn restore_databases(
+        &self,
+        Request { to, target, files, accepts_incomplete_erasures }: Request,
+        databases: Databases,
+        environment: (&dyn Clock, &dyn Random),
+        tell: impl Fn(Progress),
+    ) -> Result<Restoration, Error> {
         let route = route::find(&self.bases, &self.logs, to)?;
         // All shards end at the same SCN. Otherwise a transaction could be there in part.
         let to = to.or(Some(route.last).filter(|_| route.logs.len() > 1));
-        let last = self.fill(&route, to, &databases, tell).await?;
-        let later = self.later_access(to.unwrap_or(last)).await;
-        self.found((route.base, &later), last, target, databases, environment).await
+        let writer = Arc::new(StateWriter::start(Arc::clone(&databases.state), databases.mode)?);
+        let mut unrepeated = Unrepeated::default();
+        let replicas = self.fill(&route, to, (&databases, &writer), &mut unrepeated, &tell).await?;
+        writer.flush().await?;
+        if let Some(lost) = unrepeated.incomplete.first().filter(|_| !accepts_incomplete_erasures) {
+            return Err(Error::Apply { shard: lost.shard, source: std::io::Error::other(lost.clone()) });
+        }
+        let (file_store, files) = match &files {
+            Some(options) => {
+                let new_id = target.is_copy.then(|| Nonce::from_bytes(environment.1.id()));
+                let restore = FileRestore { archive: self, base: route.base, replicas: &replicas, options, new_id };
+                restore.run(tell).await.map_err(super::Error::from)?
+            }
+            None => Default::default(),
+        };
+        let last = replicas.iter().map(|replica| replica.progress().scn).fold(Scn::ZERO, Scn::max);
+        drop((replicas, writer));
+        let inheritance =
+            Inheritance { later_access: self.later_access(to.unwrap_or(last)).await, file_store, is_cut: true };
+        let recovered = self.found((route.base, &inheritance), last, target, databases, environment).await?;
+        let Unrepeated { incomplete, skipped } = unrepeated;
+        Ok(Restoration { recovered, files, incomplete_erasures: incomplete, skipped_erasures: skipped })
     }
 
-    /// Writes the rows of all shards. Returns the highest SCN in them.
+    /// Writes the rows of all shards.
     async fn fill(
         &self,
         route: &Route<'_>,
         to: Option<Scn>,
-        databases: &Databases,
+        (databases, writer): (&Databases, &Arc<StateWriter>),
+        unrepeated: &mut Unrepeated,
         tell: impl Fn(Progress),
-    ) -> Result<Scn, Error> {
-        let writer = Arc::new(StateWriter::start(Arc::clone(&databases.state), databases.mode)?);
+    ) -> Result<Vec<Arc<ShardState>>, Error> {
         let segments = || self.logs.iter().map(Vec::len).sum::<usize>().max(1) as u64;
         // The listing has no sizes of single segments, so each counts for the average.
         let segment_bytes = self.log_bytes / segments();
         let needed = route.logs.iter().map(Vec::len).sum::<usize>() as u64;
         let mut progress = Progress { done: 0, total: route.base.bytes() + needed * segment_bytes };
-        let mut last = Scn::ZERO;
+        let mut replicas = Vec::new();
         for (shard, log) in route.base.shards.iter().zip(&route.logs) {
-            let generations = Generations::new(shard.shard, Arc::clone(&writer), Arc::clone(&databases.executor));
+            let generations = Generations::new(shard.shard, Arc::clone(writer), Arc::clone(&databases.executor));
             let count = |bytes| {
                 progress.done += bytes;
                 tell(progress);
@@ -437,12 +482,10 @@ impl Archive {
                 progress.done += segment_bytes;
                 tell(progress);
             }
-            let erased = super::erasures::erase_again(&self.store, self.line, &mut machine, &replica).await;
-            erased.map_err(|source| Error::Apply { shard: shard.shard, source })?;
-            last = last.max(replica.progress().scn);
+            self.repeat_erasures(&mut machine, &replica, unrepeated).await?;
+            replicas.push(replica);
         }
-        writer.flush().await?;
-        Ok(last)
+        Ok(replicas)
     }
 
     /// Copies the rows of a shard from the base backup, and opens them.
@@ -486,7 +529,7 @@ impl Archive {
     /// Makes the restored rows a cluster of one node.
     async fn found(
         &self,
-        (base, later): (&Manifest, &[LaterAccess]),
+        (base, inheritance): (&Manifest, &Inheritance),
         last: Scn,
         target: Target,
         Databases { log, state, mode, .. }: Databases,
@@ -520,9 +563,9 @@ impl Archive {
             only_admins: target.only_admins,
         };
         let stopped = StoppedNode::on(log, state, mode)?;
-        match stopped.make_sole_member_revoking(self.line.cluster, choices, later, (clock, random)).await {
+        match stopped.recover(self.line.cluster, choices, inheritance, (clock, random)).await {
             Err(lost_quorum::Error::NoMember { node }) => Err(Error::NodeGone(node)),
-            recovered => Ok(recovered?),
+            recovery => Ok(recovery?.recovered),
         }
     }
 }

@@ -158,6 +158,15 @@ pub struct Listed {
     pub bytes: u64,
 }
 
+/// What a store allows.
+#[derive(Debug, Clone)]
+pub(crate) struct Probe {
+    /// Whether it keeps deleted objects as old versions.
+    pub(crate) is_versioned: bool,
+    /// Why it does not list or delete objects.
+    pub(crate) refusal: Option<String>,
+}
+
 impl Store {
     /// The store whose objects are below `root`, without encryption.
     #[must_use]
@@ -191,6 +200,33 @@ impl Store {
             Ok(()) | Err(_) => Ok(()),
         };
         self.ask(name, 0, async |_| tokio::task::spawn_blocking(remove).await?).await
+    }
+
+    /// Removes a folder of this machine if nothing is left in it.
+    pub(super) async fn remove_if_empty(&self, name: &str) {
+        let Some(folder) = self.folder.as_ref().map(|root| root.join(name)) else { return };
+        let remove = move || Ok(std::fs::remove_dir(folder).is_ok());
+        drop(self.ask(name, 0, async |_| tokio::task::spawn_blocking(remove).await?).await);
+    }
+
+    /// Writes, lists and deletes an object, to learn what the store allows.
+    pub(super) async fn probe(&self, name: &str) -> Result<Probe, Error> {
+        self.put(name, Bytes::from_static(b"A probe, which may be deleted.\n")).await?;
+        let is_versioned = self.has_version(name).await?;
+        let deleted = async {
+            self.list(name.rsplit_once('/').map_or("", |(folder, _)| folder)).await?;
+            self.delete(name).await
+        };
+        Ok(Probe { is_versioned, refusal: deleted.await.err().map(|error| error.to_string()) })
+    }
+
+    /// Whether an object was written while its bucket kept old versions.
+    pub(super) async fn has_version(&self, name: &str) -> Result<bool, Error> {
+        let head = || {
+            let path = self.path(name);
+            self.ask(name, 0, async move |objects| objects.head(&path).await)
+        };
+        Ok(retried(head).await?.version.is_some_and(|version| version != "null"))
     }
 
     /// Whether the objects are encrypted.

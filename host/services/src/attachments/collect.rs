@@ -1,13 +1,13 @@
 //! Deletes the files that nothing needs, on the leader of their shard.
 //!
-//! An unnamed file stays while old versions can be read, while an offline edit or a linked cluster can bring its name back, and while
-//! the archive can restore a moment before it lost its name. An erased file goes at once.
+//! An unnamed file stays while old versions can be read, while an offline edit or a linked cluster can bring its name back, and until
+//! the archive has it. A backup of format 16 has no files, so it keeps them in the store. An erased file goes at once.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
+use futures::{TryStreamExt as _, stream};
 use skerry_api::attachments::Answer;
 use skerry_channel::authority::Scope;
 use skerry_model::attachment::Attachment;
@@ -16,23 +16,29 @@ use skerry_model::request::Address;
 use skerry_model::{DocumentKey, Scn, VersionId};
 use skerry_store::{Direction, KeyRange};
 
-use super::limits::{COLLECTION_PAUSE_MAX, COLLECTIONS_PER_LISTING, FILES_STEP, POLL, UPLOAD_TIME_MAX};
+use super::limits::{COLLECTION_PAUSE_MAX, COLLECTIONS_PER_LISTING, POLL, UPLOAD_TIME_MAX};
 use super::naming::{FileUser, NEWEST, was_named};
-use super::objects::Objects;
 use super::{AttachmentService, files_in, read_rows};
+use crate::archive::files::{FileFolder, UploadAt};
+use crate::archive::limits::FILES_STEP;
+use crate::evaluate::storage_problem;
 use crate::node::Shard;
 use crate::node::maintenance::{Duty, Job, Step};
 use crate::node::refused::Refused;
-use crate::node::steps::known;
 use crate::shard::catalog::attachments::FileStore;
+use crate::shard::format::Format;
 use crate::shard::keys::attachment::{self, FileChange, FileState, StoredFile, Upload};
 use crate::shard::keys::erasure;
+use crate::shard::keys::file_notes::{self, FileNote};
+use crate::shard::log_effect::RepeatableEffect;
 use crate::shard::transaction::earlier;
 use crate::shard::{DocumentId, read};
 
 /// What one pass over the files of a shard knows.
 struct Pass {
-    objects: Objects,
+    objects: FileFolder,
+    /// How far the archive has the files. `None` if it may lack any.
+    archived: Option<Scn>,
     /// Nothing needs a file that has been unnamed since before this SCN.
     needless_before: Scn,
     /// The same in a shared collection, where time counts only as far as the writes of all linked clusters have arrived.
@@ -74,7 +80,7 @@ impl Job for UnusedFiles {
             self.ended_passes += 1;
             if lists_store {
                 pass.uploads.sort_unstable();
-                service.delete_orphans(&pass).await?;
+                service.delete_orphans(shard, &pass).await?;
             }
             pass.failure.map_or(Ok(Step::Done), |problem| Err(problem.into()))
         })
@@ -107,10 +113,6 @@ impl Job for ErasedFiles {
 }
 
 impl AttachmentService {
-    fn may_delete(&self, objects: &Objects, upload: &Upload) -> bool {
-        [upload.timeline, objects.setting.owner.0].contains(&self.node.timeline())
-    }
-
     pub(super) fn delete_unused_files(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
         let pause = self.documents.retention.history.clamp(POLL, COLLECTION_PAUSE_MAX);
         let service = self.clone();
@@ -120,15 +122,22 @@ impl AttachmentService {
 
     async fn begin_pass(&self, shard: &Shard) -> Answer<Pass> {
         let retention = self.documents.retention;
-        let now = Scn::at_millis(self.node.clock().now_ms());
+        let now = self.node.retention_now()?;
         let window = retention.history.saturating_add(retention.read).saturating_add(retention.rejoin_window);
         let mut needless_before = earlier(now, window);
         if self.archive.url().await?.is_some() {
-            needless_before = needless_before.min(self.archive.oldest_backup().await?.unwrap_or(Scn::ZERO));
+            let is_upgraded = shard.state.catalog().format >= Format::CUSTODY;
+            let held_since = self.archive.oldest_backup_without_files().await?.or((!is_upgraded).then_some(Scn::ZERO));
+            needless_before = held_since.into_iter().fold(needless_before, Scn::min);
         }
+        let archived = match self.archive.archives_files() {
+            true => read_rows(shard, file_notes::archived).await?.and_then(|note| note.up_to),
+            false => Some(NEWEST.scn),
+        };
         let arrived = Scn::at_millis(self.links.read_up_to_ms()?.min(now.millis()));
         Ok(Pass {
-            objects: self.objects(shard.id).await?,
+            objects: self.store().await?,
+            archived,
             needless_before,
             shared_needless_before: needless_before.min(earlier(arrived, window)),
             named_in_copies: self.names_in_copies().await?,
@@ -161,6 +170,13 @@ impl AttachmentService {
 
     async fn review(&self, shard: &Shard, pass: &Pass, file: StoredFile) -> Answer<()> {
         let Some(file) = self.unless_erased(shard, &pass.objects, file).await? else { return Ok(()) };
+        // The archive finds only the files that are in use.
+        if pass
+            .archived
+            .is_none_or(|up_to| file.is_complete() && file.state == FileState::InUse && file.revision > up_to)
+        {
+            return Ok(());
+        }
         let StoredFile { document: ref id, name, .. } = file;
         let head = head_of(shard, &file).await?;
         let is_named = pass.named_in_copies.contains(&(id.1.clone(), name))
@@ -198,7 +214,7 @@ impl AttachmentService {
     }
 
     /// Deletes an erased file, and finishes an interrupted deletion. Returns the row of a file that stays.
-    async fn unless_erased(&self, shard: &Shard, objects: &Objects, file: StoredFile) -> Answer<Option<StoredFile>> {
+    async fn unless_erased(&self, shard: &Shard, objects: &FileFolder, file: StoredFile) -> Answer<Option<StoredFile>> {
         let (collection, key) = file.document.clone();
         let (floor, head) =
             (read_rows(shard, move |rows| erasure::floor(rows, collection, &key)).await?, head_of(shard, &file).await?);
@@ -213,46 +229,52 @@ impl AttachmentService {
         Ok(row.filter(|row| row.state != FileState::Deleting))
     }
 
-    async fn delete(&self, shard: &Shard, objects: &Objects, file: StoredFile, head: Option<VersionId>) -> Answer<()> {
-        if self.may_delete(objects, &file.upload)
+    async fn delete(
+        &self,
+        shard: &Shard,
+        objects: &FileFolder,
+        file: StoredFile,
+        head: Option<VersionId>,
+    ) -> Answer<()> {
+        let deleter = self.archive.deleter(objects).await?;
+        if deleter.may_delete(&file.upload)
             && let Some(row) =
                 self.change(shard, FileChange::PutAt(StoredFile { state: FileState::Deleting, ..file }, head)).await?
             && row.state == FileState::Deleting
         {
-            self.finish_deletion(shard, objects, row).await?;
+            deleter.delete(UploadAt { shard: shard.id, upload: row.upload }).await?;
+            self.change(shard, FileChange::Remove(row)).await?;
         }
         Ok(())
     }
 
-    pub(super) async fn finish_deletion(
+    /// Deletes the uploads without a row: those of killed requests, and those that a restore has left behind.
+    async fn delete_orphans(
         &self,
         shard: &Shard,
-        objects: &Objects,
-        row: StoredFile,
-    ) -> Answer<Option<StoredFile>> {
-        assert_eq!(row.state, FileState::Deleting);
-        objects.delete(&row.upload).await?;
-        self.change(shard, FileChange::Remove(row)).await
-    }
-
-    /// Deletes the uploads without a row: those of killed requests, and those that a restore has left behind.
-    async fn delete_orphans(&self, Pass { objects, needless_before, began, uploads, .. }: &Pass) -> Answer<()> {
-        let resumed_ms = objects.setting.owner.1;
+        Pass { objects, needless_before, began, uploads, .. }: &Pass,
+    ) -> Answer<()> {
+        let catalog = shard.state.catalog();
+        let resumed_ms = catalog.file_store().map_or(0, |setting| setting.owner.1);
         let is_needless = |upload: &Upload| match upload.timeline == self.node.timeline() {
             true => upload.began_ms < earlier(*began, 2 * UPLOAD_TIME_MAX).min(*needless_before).millis(),
             // The archive may have moments of that timeline up to the restore.
-            false => {
-                self.may_delete(objects, upload)
-                    && upload.began_ms < resumed_ms
-                    && resumed_ms < needless_before.millis()
-            }
+            false => upload.began_ms < resumed_ms && resumed_ms < needless_before.millis(),
         };
-        for bucket in objects.buckets().await? {
-            for upload in objects.uploads_in(&bucket).await? {
-                if uploads.binary_search(&upload.random).is_err() && is_needless(&upload) {
-                    objects.delete(&upload).await?;
+        let deleter = self.archive.deleter(objects).await?;
+        let mut has_unattributed = false;
+        for bucket in objects.buckets(shard.id).await? {
+            for at in objects.uploads_in(shard.id, &bucket).await? {
+                if uploads.binary_search(&at.upload.random).is_err() {
+                    let is_deleted = is_needless(&at.upload) && deleter.delete(at).await?;
+                    has_unattributed |= !is_deleted && at.upload.document.is_none();
                 }
             }
+        }
+        if catalog.format >= Format::CUSTODY
+            && has_unattributed != read_rows(shard, file_notes::has_unattributed).await?
+        {
+            self.node.log(shard, RepeatableEffect::NoteFiles(FileNote::Unattributed(has_unattributed))).await?;
         }
         Ok(())
     }
@@ -272,7 +294,7 @@ impl AttachmentService {
         };
         let mut files = files_in(shard, attachment::of_document(&(next.collection, next.key)));
         while let Some(file) = files.try_next().await? {
-            let objects = self.objects(shard.id).await?;
+            let objects = self.store().await?;
             objects.check().await?;
             self.unless_erased(shard, &objects, file).await?;
         }
@@ -282,10 +304,14 @@ impl AttachmentService {
     /// Whether the store still has erased files of one document, or of any.
     pub(crate) async fn has_erased(&self, at: Option<&Address>) -> Answer<bool> {
         for shard in self.node.shards() {
-            let only = at
-                .map(|at| known(&shard.state.catalog(), &at.collection).map(|known| (known.id, at.key.clone())))
-                .transpose()?;
-            let mut files = files_in(shard, only.as_ref().map_or_else(attachment::all, attachment::of_document));
+            let lives = shard.state.lives().map_err(|error| storage_problem(&error))?;
+            let of_document = |at: &Address| {
+                Vec::from_iter(
+                    lives.of(&at.collection).iter().map(|life| attachment::of_document(&(life.id, at.key.clone()))),
+                )
+            };
+            let ranges = at.map_or_else(|| vec![attachment::all()], of_document);
+            let mut files = stream::select_all(ranges.into_iter().map(|range| files_in(shard, range)));
             while let Some(file) = files.try_next().await? {
                 if self.is_erased(shard, &file).await? {
                     return Ok(true);

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-/// Rows of files that are read at once. Each has at most 40 KiB.
-pub(super) const FILES_STEP: usize = 64;
 /// How often a row is read again because another request has changed it.
 pub(super) const ROW_CHANGES_MAX: usize = 8;
 /// The earlier versions of a document in which a name is searched.
@@ -26,3 +24,7 @@ pub(super) const LINK_RETRY_PAUSE: Duration = Duration::from_secs(10);
 pub(super) const VERIFICATION_STEP: Duration = Duration::from_secs(1);
 /// How long another node may take to open a new store.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Documents that a verification reads at once.
+pub(super) const VERIFIED_DOCUMENTS_STEP: usize = 64;
+/// How long a link may fail to copy files, or may take for one page of their feed, before both sides call it behind.
+pub(super) const LINK_LAG_TOLERATED: Duration = Duration::from_secs(10);

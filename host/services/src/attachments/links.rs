@@ -14,12 +14,15 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::collect::shared_address;
-use super::limits::{FILES_STEP, LINK_RETRY_PAUSE, POLL};
+use super::limits::{LINK_LAG_TOLERATED, LINK_RETRY_PAUSE, POLL};
 use super::naming::FileUser;
 use super::{AttachmentService, read_rows};
+use crate::archive::limits::FILES_STEP;
 use crate::links::limits::LINK_POLL;
 use crate::links::wire::{Connection, Target};
+use crate::shard::format::Format;
 use crate::shard::keys::attachment;
+use crate::shard::keys::file_notes::{self, FileNote};
 use crate::shard::log_effect::RepeatableEffect;
 
 /// One side of a link with the cluster `other`.
@@ -39,6 +42,33 @@ impl Side<'_> {
     }
 }
 
+/// Tells both sides of a link whether its files are behind in one direction.
+#[derive(Default)]
+struct LagReporter {
+    /// Since when files wait.
+    behind_since: Option<Instant>,
+    /// The last report that both sides have got.
+    told: Option<Option<String>>,
+}
+
+impl LagReporter {
+    /// `reason` is `None` once all files are copied.
+    async fn report(&mut self, source: Side<'_>, target: Side<'_>, reason: Option<String>) {
+        self.behind_since = reason.as_ref().and(self.behind_since.or_else(|| Some(Instant::now())));
+        let is_tolerated = self.behind_since.is_some_and(|since| since.elapsed() < LINK_LAG_TOLERATED);
+        if is_tolerated || self.told.as_ref() == Some(&reason) {
+            return;
+        }
+        let mut is_told = true;
+        for (side, is_incoming) in [(source, false), (target, true)] {
+            // An older cluster refuses the call.
+            let told = side.call(LinkedCall::Lag { is_incoming, reason: reason.clone() }).await;
+            is_told &= !told.is_err_and(|problem| problem.kind == ProblemKind::Unavailable);
+        }
+        self.told = is_told.then_some(reason);
+    }
+}
+
 struct LinkedFile<'a>(Side<'a>, &'a FileId);
 
 impl FileEnd for LinkedFile<'_> {
@@ -53,9 +83,24 @@ impl AttachmentService {
         let start = FileCursor { round, after: vec![Scn::ZERO; self.node.shards().len()] };
         match call {
             LinkedCall::File(file, request) => self.serve(FileUser::Core, file, None, request).await,
+            LinkedCall::Lag { is_incoming, reason } => {
+                self.note_lag(other, is_incoming, reason).await.map(|()| FileReply::Written)
+            }
             LinkedCall::Feed(None) => Ok(FileReply::Feed(Vec::new(), start)),
             LinkedCall::Feed(Some(cursor)) => self.feed(if cursor.round == round { cursor } else { start }).await,
         }
+    }
+
+    /// Notes why the files of a link are behind in one direction, so that every node can report it.
+    async fn note_lag(&self, cluster: ClusterId, is_incoming: bool, reason: Option<String>) -> Answer<()> {
+        const REASON_CHARS_MAX: usize = 1_000;
+        let reason = reason.map(|reason| reason.chars().take(REASON_CHARS_MAX).collect());
+        let shard = self.node.catalog_shard();
+        let known = read_rows(shard, move |rows| file_notes::link_lag(rows, cluster, is_incoming)).await?;
+        if known == reason || shard.state.catalog().format < Format::CUSTODY {
+            return Ok(());
+        }
+        self.node.log(shard, RepeatableEffect::NoteFiles(FileNote::LinkLag { cluster, is_incoming, reason })).await
     }
 
     async fn feed(&self, from: FileCursor) -> Answer<FileReply> {
@@ -99,13 +144,18 @@ impl AttachmentService {
         // The link itself reports a target that cannot be used.
         let Ok(mut connection) = self.links.dial(target) else { return };
         let mut reported = None;
+        let mut lag = LagReporter::default();
         loop {
             let [source, target] = [is_pull, !is_pull].map(|is_remote| Side {
                 service: &self,
                 other,
                 connection: is_remote.then_some(&connection),
             });
-            let Err(problem) = self.follow(source, target).await;
+            let Err(problem) = self.follow(source, target, &mut lag).await;
+            // The link itself reports that the other cluster cannot be reached.
+            if lag.behind_since.is_some() {
+                lag.report(source, target, Some(problem.detail.clone())).await;
+            }
             if reported.replace(problem.clone()).as_ref() != Some(&problem) {
                 tracing::warn!(cluster = %other, %problem, "attachments are not copied over a link; trying again");
             }
@@ -115,7 +165,7 @@ impl AttachmentService {
     }
 
     /// A file that fails holds up no others. But the stored cursor stays before it, and the next call begins there.
-    async fn follow(&self, source: Side<'_>, target: Side<'_>) -> Answer<Infallible> {
+    async fn follow(&self, source: Side<'_>, target: Side<'_>, lag: &mut LagReporter) -> Answer<Infallible> {
         let (shard, other, is_pull) = (self.node.catalog_shard(), source.other, source.connection.is_some());
         let stored = read_rows(shard, move |rows| Ok(rows.get(&attachment::cursor_key(other, is_pull))?)).await?;
         let (mut target_round, mut cursor): (_, FileCursor) =
@@ -128,6 +178,9 @@ impl AttachmentService {
             }
             let (files, next) = source.call(LinkedCall::Feed(Some(cursor))).await?.feed()?;
             for file in &files {
+                if lag.told.as_ref().is_none_or(Option::is_none) {
+                    lag.report(source, target, Some("they are being copied".to_owned())).await;
+                }
                 match copy(&file.name, (&LinkedFile(source, file), &LinkedFile(target, file)), Naming::Later, &drop)
                     .await
                 {
@@ -137,6 +190,9 @@ impl AttachmentService {
                 }
             }
             cursor = next;
+            if failed.is_none() && files.len() < FILES_STEP {
+                lag.report(source, target, None).await;
+            }
             match failed {
                 Some(problem) if files.len() < FILES_STEP => return Err(problem),
                 None if !files.is_empty() => {

@@ -1,5 +1,5 @@
 //! Attached files at the core. Their bytes are in an object store, and a row in the shard of the document describes each.
-//! [`skerry_api::attachments`] explains the transfer.
+//! [`skerry_api::attachments`] explains the transfer, and `archive/files/mod.rs` the objects.
 //!
 //! ```text
 //!          offer          offer, all parts stored       nothing names it        long enough, or erased
@@ -8,7 +8,7 @@
 //!
 //! # Invariants
 //!
-//! - A complete row names a verified object for each part. No object is written twice, so a failed repeat damages nothing.
+//! - A complete row names a verified object for each part. An upload writes no object twice, so a failed repeat damages nothing.
 //! - A file is acknowledged only after the commit of its complete row.
 //! - Objects are deleted only after the commit of the state `Deleting`, from which no row returns.
 //! - Each change of a row holds only for the revision that was read. So any node may propose one.
@@ -16,10 +16,13 @@
 mod collect;
 mod limits;
 mod links;
+mod moving;
 mod naming;
-mod objects;
+mod reading;
 mod setting;
+mod status;
 mod transfer;
+mod verify;
 
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -27,8 +30,8 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use skerry_api::attachments::Answer;
 use skerry_store::{Direction, KeyRange, OrderedStore};
 
-use self::limits::FILES_STEP;
 use crate::archive::ArchiveService;
+use crate::archive::limits::FILES_STEP;
 use crate::documents::DocumentService;
 use crate::evaluate::storage_problem;
 use crate::links::LinkService;
@@ -50,7 +53,7 @@ impl AttachmentService {
     /// The background tasks of a node. They run until it stops.
     #[must_use]
     pub fn duties(&self) -> Vec<BoxFuture<'static, ()>> {
-        let mut all: Vec<BoxFuture<'static, ()>> = vec![Box::pin(self.clone().copy_over_links())];
+        let mut all: Vec<BoxFuture<'static, ()>> = vec![Box::pin(self.clone().copy_over_links()), self.move_files()];
         for shard in self.node.shards() {
             all.extend([self.delete_unused_files(shard), self.delete_erased_files(shard)]);
         }

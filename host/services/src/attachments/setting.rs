@@ -1,106 +1,215 @@
-//! Sets, shows and verifies the store.
+//! Sets the store, and begins a move to another one.
 
-use futures::TryStreamExt as _;
 use futures::future::{BoxFuture, join_all};
-use skerry_api::attachments::bodies::{StoreChange, StoreStatus, Verified};
-use skerry_api::attachments::{Answer, is_damaged, unavailable};
+use skerry_api::attachments::bodies::StoreChange;
+use skerry_api::attachments::{Answer, unavailable};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Conditions;
 use skerry_model::{NodeId, Nonce};
-use skerry_store::Direction;
-use tokio::time::{Instant, timeout};
 
-use super::limits::{PROBE_TIMEOUT, VERIFICATION_STEP};
-use super::objects::failure;
-use super::{AttachmentService, files_in};
+use super::AttachmentService;
+use super::limits::PROBE_TIMEOUT;
+use crate::archive::files::FileFolder;
 use crate::consensus::network::call::PeerCall;
 use crate::consensus::network::message::Lane;
-use crate::shard::catalog::attachments::FileStore;
+use crate::shard::catalog::Catalog;
+use crate::shard::catalog::attachments::{FileSource, FileStore};
 use crate::shard::catalog::change::SettingStep;
+use crate::shard::catalog::custody::{CustodyStep, Place, Standing};
 use crate::shard::format::Format;
-use crate::shard::keys::attachment::{self, FileState};
 
 const NO_STORE: &str =
     "a cluster needs a store for attachments that all nodes share: run `skerry attachments store URL`";
 
+/// What an operator knows about the present store.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Present {
+    Exists,
+    IsLost,
+}
+
+fn refused(detail: impl Into<String>) -> Problem {
+    Problem::new(ProblemKind::Refused, detail)
+}
+
 impl AttachmentService {
-    pub(super) async fn setting(&self) -> Answer<FileStore> {
-        let known = || self.node.catalog_shard().state.catalog().file_store().cloned();
+    /// The store. A cluster without one of its own gets the default store.
+    pub(super) async fn store(&self) -> Answer<FileFolder> {
+        let known = || self.node.catalog_shard().state.catalog().file_store().filter(|it| !it.is_foreign).cloned();
         if let Some(setting) = known() {
-            return Ok(setting);
+            return self.archive.file_store(&setting).await;
         }
         let url = self.archive.own_file_folder().ok_or_else(|| unavailable(NO_STORE))?;
-        let set = Box::pin(self.set_store(url, true)).await;
+        let set = Box::pin(self.set_default(url)).await;
         // Another request may have been faster.
         self.node.newest_catalog().await?;
-        known().ok_or_else(|| set.err().unwrap_or_else(|| unavailable(NO_STORE)))
+        self.archive.file_store(&known().ok_or_else(|| set.err().unwrap_or_else(|| unavailable(NO_STORE)))?).await
     }
 
     pub fn change_store(&self, change: StoreChange) -> BoxFuture<'_, Answer<()>> {
         Box::pin(async move {
-            match (change, self.node.newest_catalog().await?.file_store().cloned()) {
-                (StoreChange::Empty(url), Some(present)) => self.replace_lost(url, present).await,
-                (StoreChange::Url(url) | StoreChange::Empty(url), _) => self.set_store(url, false).await,
-                (StoreChange::Resume(true), Some(present)) if present.owner.0 != self.node.timeline() => {
-                    self.log_store(FileStore { owner: (self.node.timeline(), self.node.clock().now_ms()), ..present })
-                        .await
+            self.node.await_format(Format::SELECTORS, "attachments").await?;
+            let catalog = self.node.newest_catalog().await?;
+            match (change, catalog.file_store()) {
+                (StoreChange::Resume(false), _) => Ok(()),
+                (StoreChange::Resume(true), _) if catalog.format >= Format::CUSTODY => self.archive.take_over().await,
+                (StoreChange::Resume(true), None) => Ok(()),
+                (StoreChange::Resume(true), Some(present)) if present.owner.0 == self.node.timeline() => Ok(()),
+                (StoreChange::Resume(true), Some(_)) => self.node.await_format(Format::CUSTODY, "takeovers").await,
+                (StoreChange::Url(url) | StoreChange::Empty(url), None) => {
+                    self.begin(self.new_setting(&catalog, url)).await
                 }
-                (StoreChange::Resume(_), _) => Ok(()),
+                (StoreChange::Url(url), Some(present)) => self.move_to(&catalog, url, present, Present::Exists).await,
+                (StoreChange::Empty(url), Some(present)) => self.move_to(&catalog, url, present, Present::IsLost).await,
             }
         })
     }
 
-    /// The rows stay. So edges and writers deliver the files again, and objects that turn up can be copied in.
-    async fn replace_lost(&self, url: String, present: FileStore) -> Answer<()> {
-        let refused = |detail| Problem::new(ProblemKind::Refused, detail);
-        if self.probe(&FileStore { is_default: false, ..present.clone() }).await.is_ok()
-            || self.probe(&present).await.is_ok()
-        {
-            return Err(refused(format!(
-                "the store at {} is not lost: copy its content, and leave out --empty",
-                present.url
-            )));
+    /// A store with a folder that no other cluster has. A copy of a cluster fills it from the store of the original.
+    fn new_setting(&self, catalog: &Catalog, url: String) -> FileStore {
+        let owner = (self.node.timeline(), self.node.clock().now_ms());
+        let sources = catalog.file_store().map(FileStore::as_sources).unwrap_or_default();
+        FileStore { sources, ..FileStore::new(url, Nonce::from_bytes(self.links.random.id()), false, owner) }
+    }
+
+    async fn set_default(&self, url: String) -> Answer<()> {
+        self.node.await_format(Format::SELECTORS, "attachments").await?;
+        let catalog = self.node.newest_catalog().await?;
+        if let Some(present) = catalog.file_store().filter(|present| present.is_default || !present.is_foreign) {
+            if !present.is_foreign {
+                return Ok(());
+            }
+            // A copy of a data folder has its own copy of the files.
+            if self.probe(present).await.is_ok() {
+                let own =
+                    FileStore { url: url.clone(), is_foreign: false, holder: Some(self.node.id()), ..present.clone() };
+                let owner = (self.node.timeline(), self.node.clock().now_ms());
+                return self.log_store(FileStore { owner, ..own }).await;
+            }
         }
-        let setting = FileStore { url, is_default: false, ..present };
-        self.archive
-            .prepare_file_store(&setting, true)
-            .await
-            .map_err(|error| refused(failure(&setting, &error).detail))?;
-        self.probe_all(&setting).await.map_err(|problem| refused(problem.detail))?;
+        let holder = Some(self.node.id()).filter(|_| catalog.format >= Format::CUSTODY);
+        let setting = FileStore { is_default: true, holder, ..self.new_setting(&catalog, url) };
+        self.begin(setting).await.map_err(|problem| match problem.kind {
+            ProblemKind::Refused if self.node.members_now().len() > 1 => unavailable(NO_STORE),
+            _ => problem,
+        })
+    }
+
+    /// Creates the folder of a store, and makes it the cluster's store.
+    async fn begin(&self, setting: FileStore) -> Answer<()> {
+        let folder = self.archive.unchecked_file_store(&setting).await.map_err(|problem| refused(problem.detail))?;
+        folder.create().await.map_err(|problem| refused(problem.detail))?;
+        if let Err(problem) = self.probe_all(&setting).await {
+            drop(folder.abandon().await);
+            return Err(refused(problem.detail));
+        }
+        if self.node.catalog_shard().state.catalog().format >= Format::CUSTODY {
+            self.archive.own(&folder).await?;
+        }
         self.log_store(setting).await
     }
 
-    async fn set_store(&self, url: String, is_default: bool) -> Answer<()> {
-        self.node.await_format(Format::SELECTORS, "attachments").await?;
-        let refused = |detail| Problem::new(ProblemKind::Refused, detail);
-        let setting = match self.node.newest_catalog().await?.file_store().cloned() {
-            Some(_) if is_default => return Ok(()),
-            Some(present) => {
-                let setting = FileStore { url, is_default, ..present };
-                let advice = |problem| {
-                    refused(format!(
-                        "{problem}. First copy all that is in {} there, or add --empty if that is lost",
-                        present.url
-                    ))
-                };
-                self.probe_all(&setting).await.map(|()| setting).map_err(advice)?
+    /// The cluster uses the new store at once, and `moving.rs` fills it. The rows stay, so lost files can be delivered again.
+    async fn move_to(&self, catalog: &Catalog, url: String, present: &FileStore, state: Present) -> Answer<()> {
+        let sources = self.sources_of_move(catalog, &url, present, state).await?;
+        if present.is_foreign {
+            return self.begin(FileStore { sources, ..self.new_setting(catalog, url) }).await;
+        }
+        let own = (self.node.timeline(), self.node.clock().now_ms());
+        let setting = FileStore { sources, ..FileStore::new(url, present.id, false, present.owner) };
+        let folder = self.archive.unchecked_file_store(&setting).await.map_err(|problem| refused(problem.detail))?;
+        if !folder.exists().await.map_err(|problem| refused(problem.detail))? {
+            if state == Present::Exists {
+                self.node.await_format(Format::CUSTODY, "moves of attachments").await?;
             }
-            None => {
-                let (id, owner) =
-                    (Nonce::from_bytes(self.links.random.id()), (self.node.timeline(), self.node.clock().now_ms()));
-                let setting = FileStore { url, id, is_default, owner };
-                self.archive
-                    .prepare_file_store(&setting, true)
-                    .await
-                    .map_err(|error| refused(failure(&setting, &error).detail))?;
-                if let Err(problem) = self.probe_all(&setting).await {
-                    drop(self.archive.prepare_file_store(&setting, false).await);
-                    return Err(if is_default { unavailable(NO_STORE) } else { refused(problem.detail) });
+            return self.begin(FileStore { owner: own, ..setting }).await;
+        }
+        self.probe_all(&setting).await.map_err(|problem| refused(problem.detail))?;
+        let custody = catalog.custody();
+        let owner = match self.archive.owner_of(&folder).await? {
+            _ if present.is_same_folder(&setting) => present.owner,
+            Some(timeline) if timeline == own.0 => own,
+            // The folder may be the store of a cluster that is running.
+            Some(timeline) if timeline != present.owner.0 => (timeline, present.owner.1),
+            _ => match custody.ancestors.last() {
+                Some(parent)
+                    if custody.standing == Standing::Restored || parent.cluster != self.archive.line().cluster =>
+                {
+                    (parent.timeline, present.owner.1)
                 }
-                setting
-            }
+                Some(_) | None => present.owner,
+            },
         };
-        self.log_store(setting).await
+        self.log_store(FileStore { owner, ..setting }).await?;
+        self.forget_aliases(&folder).await
+    }
+
+    /// Takes other URLs of the present store off the list of former stores, which an operator would delete.
+    async fn forget_aliases(&self, present: &FileFolder) -> Answer<()> {
+        for place in self.archive.places().await?.iter().filter(|place| matches!(place, Place::FormerStore(_))) {
+            if let Ok(former) = self.archive.open_place(place).await
+                && present.is_alias_of(&former, self.random()).await?
+            {
+                let step = SettingStep::Custody(CustodyStep::Forget(place.url().to_owned()));
+                self.node.take_step(step.into(), &Conditions::default()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn sources_of_move(
+        &self,
+        catalog: &Catalog,
+        url: &str,
+        present: &FileStore,
+        state: Present,
+    ) -> Answer<Vec<FileSource>> {
+        let is_target = |source: &FileSource| matches!(source, FileSource::Store(it) if it.url == url && it.id == present.id && !it.is_foreign);
+        let mut sources = Vec::new();
+        let mut lost = None;
+        for source in present.as_sources() {
+            match self.archive.open_source(&source).await {
+                Ok(_) if is_target(&source) => {}
+                Ok(_) => sources.push(source),
+                // Another node may be able to read its own data folder.
+                Err(_)
+                    if state == Present::Exists
+                        && matches!(&source, FileSource::Store(it) if self.is_held_elsewhere(it)) =>
+                {
+                    sources.push(source);
+                }
+                Err(problem) => match self.found_at(url, &source).await {
+                    Some(moved) => sources.extend((!is_target(&moved)).then_some(moved)),
+                    None => lost = lost.or(Some(problem)),
+                },
+            }
+        }
+        match (state, lost) {
+            (Present::IsLost, None) => {
+                return Err(refused(format!("the store at {} is not lost: leave out --empty", present.url)));
+            }
+            (Present::Exists, Some(problem))
+                if self.probe(&FileStore::new(url.to_owned(), present.id, false, present.owner)).await.is_err() =>
+            {
+                return Err(refused(format!("{}. Add --empty if that store is lost", problem.detail)));
+            }
+            (_, Some(_)) => sources.extend(catalog.archive.iter().map(|url| self.archive.backups_at(url))),
+            (Present::Exists, None) => {}
+        }
+        sources.dedup();
+        Ok(if catalog.format >= Format::CUSTODY { sources } else { Vec::new() })
+    }
+
+    /// A source that an operator has moved to a URL by hand.
+    async fn found_at(&self, url: &str, source: &FileSource) -> Option<FileSource> {
+        let FileSource::Store(store) = source else { return None };
+        let moved = FileStore { url: url.to_owned(), is_default: false, holder: None, ..store.clone() };
+        self.probe(&moved).await.is_ok().then_some(FileSource::Store(moved))
+    }
+
+    pub(super) fn is_held_elsewhere(&self, store: &FileStore) -> bool {
+        !store.is_foreign
+            && store.holder.is_some_and(|node| node != self.node.id() && self.node.members_now().contains_key(&node))
     }
 
     async fn log_store(&self, setting: FileStore) -> Answer<()> {
@@ -109,9 +218,7 @@ impl AttachmentService {
 
     /// Checks that this node can read a store.
     pub fn probe<'a>(&'a self, setting: &'a FileStore) -> BoxFuture<'a, Answer<()>> {
-        Box::pin(async move {
-            self.archive.find_file_store(setting).await.map(drop).map_err(|error| failure(setting, &error))
-        })
+        Box::pin(async move { self.archive.find_file_store(setting).await.map(drop) })
     }
 
     /// Most nodes must read the store, and none may fail to. One that is down checks it before its first file.
@@ -135,79 +242,5 @@ impl AttachmentService {
         (2 * readers? > nodes.len())
             .then_some(())
             .ok_or_else(|| unavailable("most nodes have not answered whether they can read the store"))
-    }
-
-    pub async fn status(&self) -> Answer<StoreStatus> {
-        let Some(FileStore { url, is_default, owner, .. }) = self.node.newest_catalog().await?.file_store().cloned()
-        else {
-            return Ok(StoreStatus::default());
-        };
-        let checked = timeout(PROBE_TIMEOUT, async { self.objects(self.node.catalog_shard().id).await?.check().await });
-        let mut status = StoreStatus {
-            error: checked
-                .await
-                .unwrap_or_else(|_| Err(unavailable("the store does not answer")))
-                .err()
-                .map(|problem| problem.detail),
-            url: Some(url),
-            is_default,
-            is_paused: owner.0 != self.node.timeline(),
-            ..StoreStatus::default()
-        };
-        for shard in self.node.shards() {
-            self.node.read_index(shard).await?;
-            let mut files = files_in(shard, attachment::all());
-            while let Some(file) = files.try_next().await? {
-                status.files += 1;
-                status.bytes += file.name.size();
-                status.incomplete += u64::from(file.objects.is_empty());
-                status.unnamed += u64::from(file.state != FileState::InUse);
-            }
-        }
-        Ok(status)
-    }
-
-    /// Reads the next files that are in use.
-    pub async fn verify(&self, after: Option<&str>) -> Answer<Verified> {
-        let position = |text: &str| {
-            text.split_once('-').and_then(|(shard, key)| shard.parse::<usize>().ok().zip(hex::decode(key).ok()))
-        };
-        let malformed = || Problem::new(ProblemKind::Malformed, "after must come from the last response");
-        let (first, mut key) = after.map(|text| position(text).ok_or_else(malformed)).transpose()?.unzip();
-        let (began, mut verified) = (Instant::now(), Verified::default());
-        for shard in self.node.shards().iter().skip(first.unwrap_or(0)) {
-            self.node.read_index(shard).await?;
-            let mut files = files_in(
-                shard,
-                key.take().map_or_else(attachment::all, |key| attachment::all().behind(key.into(), Direction::Forward)),
-            );
-            while let Some(file) = files.try_next().await? {
-                if file.is_complete() && file.state == FileState::InUse && !self.is_erased(shard, &file).await? {
-                    let objects = self.objects(shard.id).await?;
-                    for part in file.name.parts() {
-                        let Err(problem) = objects.get(&file, part).await else { continue };
-                        if !is_damaged(&problem) {
-                            return Err(problem);
-                        }
-                        let collection =
-                            shard.state.catalog().collection_by_id(file.document.0).map(|(name, _)| name.to_string());
-                        verified.damaged.push(format!(
-                            "{}/{}: {problem}",
-                            collection.as_deref().unwrap_or("(deleted)"),
-                            file.document.1
-                        ));
-                        break;
-                    }
-                    (verified.files, verified.bytes) = (verified.files + 1, verified.bytes + file.name.size());
-                }
-                if began.elapsed() > VERIFICATION_STEP {
-                    return Ok(Verified {
-                        after: Some(format!("{}-{}", shard.id, hex::encode(file.key()))),
-                        ..verified
-                    });
-                }
-            }
-        }
-        Ok(verified)
     }
 }

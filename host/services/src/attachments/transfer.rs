@@ -1,5 +1,6 @@
 //! Answers the requests of a transfer, within the rights of their sender.
 
+use bytes::Bytes;
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use skerry_api::access::{Needed, Principal, Proof, authorize};
@@ -17,12 +18,14 @@ use tokio::time::timeout;
 
 use super::limits::{BEGUN_PARTS_MAX, ROW_CHANGES_MAX, UPLOAD_TIME_MAX};
 use super::naming::{FileUser, NEWEST, was_named};
-use super::objects::Objects;
 use super::{AttachmentService, read_rows};
+use crate::archive::files::{FileFolder, LocatedFile, PartCheck, UploadAt};
+use crate::archive::limits::COPIED_PARTS_MAX;
 use crate::documents::requests::collection_at;
 use crate::node::Shard;
 use crate::node::steps::known;
-use crate::shard::keys::attachment::{self, FileChange, FileState, StoredFile, Upload};
+use crate::shard::format::Format;
+use crate::shard::keys::attachment::{self, DocumentHash, FileChange, FileState, StoredFile, Upload};
 use crate::shard::keys::erasure;
 use crate::shard::{DocumentId, read};
 
@@ -59,21 +62,24 @@ impl FileService for AttachmentService {
         })
     }
 
-    fn attach<'a>(
-        &'a self,
-        sender: &'a Principal,
-        at: Address,
-        mut parts: Parts<'a>,
-    ) -> BoxFuture<'a, Answer<Attachment>> {
+    fn attach<'a>(&'a self, sender: &'a Principal, at: Address, parts: Parts<'a>) -> BoxFuture<'a, Answer<Attachment>> {
         Box::pin(async move {
             let holder = self.holder(FileUser::Client(sender), at, None).await?;
             holder.check_writer(true).await?;
-            let (objects, upload) = (self.objects(holder.shard.id).await?, self.new_upload());
+            let objects = self.store().await?;
+            let upload = holder.new_upload();
             let stored = async {
                 let mut hasher = FileHasher::default();
-                while let Some(bytes) = parts.try_next().await? {
-                    holder.put(&objects, &upload, hasher.add(&bytes)?, &bytes).await?;
-                }
+                let numbered = parts.and_then(|bytes| std::future::ready(hasher.add(&bytes).map(|part| (part, bytes))));
+                let permits = &self.archive.files().uploaded;
+                let permitted = numbered.and_then(|part| async { Ok((part, permits.acquire().await)) });
+                let holder = &holder;
+                let objects = &objects;
+                let put = |((part, bytes), permit): ((usize, Bytes), _)| async move {
+                    let _permit = permit;
+                    holder.put(objects, upload, part, &bytes).await
+                };
+                permitted.try_for_each_concurrent(COPIED_PARTS_MAX, put).await?;
                 self.node.be_current(holder.shard, Some(&holder.at)).await?;
                 holder.check_writer(true).await.map(|()| hasher.finish())
             };
@@ -83,7 +89,7 @@ impl FileService for AttachmentService {
             {
                 Ok(stored) => stored,
                 Err(problem) => {
-                    drop(objects.delete(&upload).await);
+                    holder.discard(&objects, upload).await;
                     return Err(problem);
                 }
             };
@@ -118,8 +124,8 @@ impl AttachmentService {
                         Naming::Earlier(_) => holder.check_named(FileUser::Core, name).await?,
                         Naming::Later => {}
                     }
-                    let (objects, new) =
-                        (self.objects(holder.shard.id).await?, holder.new_row(name, list, self.new_upload()).await?);
+                    let objects = self.store().await?;
+                    let new = holder.new_row(name, list, holder.new_upload()).await?;
                     Ok(FileReply::Missing(holder.offer(&objects, &new).await?.1))
                 }
                 FileRequest::Write(part, bytes) => holder.write(name, part, &bytes).await.map(|()| FileReply::Written),
@@ -143,13 +149,30 @@ impl AttachmentService {
         let as_of = as_of.map_or(NEWEST, |version| VersionId::last_of(version.scn));
         Ok(Holder { service: self, sender, shard, id: (collection, at.key.clone()), at, as_of })
     }
-
-    fn new_upload(&self) -> Upload {
-        Upload { timeline: self.node.timeline(), began_ms: self.node.clock().now_ms(), random: self.random() }
-    }
 }
 
 impl Holder<'_> {
+    fn new_upload(&self) -> Upload {
+        let node = &self.service.node;
+        let is_by_document = self.shard.state.catalog().format >= Format::CUSTODY;
+        let document = is_by_document.then(|| DocumentHash::of(&self.at.collection, &self.at.key));
+        Upload { timeline: node.timeline(), began_ms: node.clock().now_ms(), random: self.service.random(), document }
+    }
+
+    fn located(&self, row: StoredFile) -> LocatedFile {
+        LocatedFile { shard: self.shard.id, at: self.at.clone(), row }
+    }
+
+    /// Deletes an upload that no row names. If that fails, garbage collection does.
+    async fn discard(&self, objects: &FileFolder, upload: Upload) {
+        let deleted = async {
+            self.service.archive.deleter(objects).await?.delete(UploadAt { shard: self.shard.id, upload }).await
+        };
+        if let Err(problem) = deleted.await {
+            tracing::warn!(%problem, "the objects of an unused upload stay in the store");
+        }
+    }
+
     async fn row(&self, name: Attachment) -> Answer<Option<StoredFile>> {
         let id = self.id.clone();
         read_rows(self.shard, move |rows| attachment::read(rows, &id, &name)).await
@@ -217,13 +240,19 @@ impl Holder<'_> {
             .objects
             .get(part)
             .ok_or_else(|| Problem::new(ProblemKind::Malformed, format!("the file has no part {part}")))?;
-        let (objects, begun) = (self.service.objects(self.shard.id).await?, &self.service.archive.files().begun);
-        let object = objects.name(&file.upload, part, *suffix);
+        let objects = self.service.store().await?;
+        let begun = &self.service.archive.files().begun;
+        let located = self.located(file.clone());
+        let object = objects.locate(&located).object(part, *suffix);
         let kept = {
             let mut begun = begun.lock();
             begun.iter().position(|(name, _)| *name == object).and_then(|at| begun.remove(at))
         };
-        let content = if let Some((_, content)) = kept { content } else { objects.get(file, part).await? };
+        let content = if let Some((_, content)) = kept {
+            content
+        } else {
+            self.service.read_part(&objects, &located, part).await?.bytes
+        };
         if from.saturating_add(bytes) < content.len() {
             let mut begun = begun.lock();
             begun.push_front((object, content.clone()));
@@ -233,12 +262,14 @@ impl Holder<'_> {
     }
 
     /// Begins, continues or completes the upload. Returns it, and its missing parts.
-    async fn offer(&self, objects: &Objects, new: &StoredFile) -> Answer<(Upload, Vec<usize>)> {
+    async fn offer(&self, objects: &FileFolder, new: &StoredFile) -> Answer<(Upload, Vec<usize>)> {
         let mut stored = self.row(new.name).await?;
         for _ in 0..ROW_CHANGES_MAX {
             let mut wanted = match &stored {
                 Some(row) if row.state == FileState::Deleting => {
-                    stored = self.service.finish_deletion(self.shard, objects, row.clone()).await?;
+                    // The row goes even if the store forbids the deletion, so that the file can be stored again.
+                    self.discard(objects, row.upload).await;
+                    stored = self.service.change(self.shard, FileChange::Remove(row.clone())).await?;
                     continue;
                 }
                 // Otherwise linked clusters would keep each other's garbage alive.
@@ -246,31 +277,51 @@ impl Holder<'_> {
                 Some(row) => StoredFile { state: FileState::InUse, floor: row.floor.max(new.floor), ..row.clone() },
                 None => new.clone(),
             };
-            let present = objects.present(&wanted).await?;
+            // A writer who attaches a file again repairs it.
+            let is_repeat = matches!(self.sender, FileUser::Client(_)) && !wanted.objects.is_empty();
+            let check = if is_repeat { PartCheck::Hash } else { PartCheck::Size };
+            let present = objects.present(&self.located(wanted.clone()), check).await?;
             wanted.objects = present.iter().copied().collect::<Option<_>>().unwrap_or(wanted.objects);
             if stored.as_ref() != Some(&wanted) {
                 stored = self.service.change(self.shard, FileChange::Put(wanted.clone())).await?;
             }
             if stored.as_ref().is_some_and(|row| StoredFile { revision: wanted.revision, ..row.clone() } == wanted) {
-                return Ok((wanted.upload, new.name.parts().filter(|part| present[*part].is_none()).collect()));
+                let missing = Vec::from_iter(new.name.parts().filter(|part| present[*part].is_none()));
+                if missing.is_empty() {
+                    self.follow_move(objects, &wanted).await?;
+                }
+                return Ok((wanted.upload, missing));
             }
         }
         Err(unavailable("other requests keep changing the file: try again"))
     }
 
+    /// Copies a complete file into the new store, if a move has begun during its upload. The move may have passed its row.
+    async fn follow_move(&self, objects: &FileFolder, row: &StoredFile) -> Answer<()> {
+        let catalog = self.shard.state.catalog();
+        let Some(moved) = catalog.file_store().filter(|present| present.url != objects.url()) else { return Ok(()) };
+        let target = self.service.archive.file_store(moved).await?;
+        let file = self.located(row.clone());
+        for part in row.name.parts() {
+            target.put_copy(&file, part, &objects.get(&file, part).await?).await?;
+        }
+        Ok(())
+    }
+
     /// Completes the file from an upload that has all parts, and no row yet.
-    async fn adopt(&self, objects: &Objects, new: StoredFile) -> Answer<()> {
+    async fn adopt(&self, objects: &FileFolder, new: StoredFile) -> Answer<()> {
         let lost = || unavailable("the store has lost parts of the file: try again");
         let (upload, mut missing) = self.offer(objects, &new).await?;
         if upload != new.upload {
-            let own = StoredFile {
-                objects: objects.present(&new).await?.into_iter().collect::<Option<_>>().ok_or_else(lost)?,
+            let present = objects.present(&self.located(new.clone()), PartCheck::Size).await?;
+            let own = self.located(StoredFile {
+                objects: present.into_iter().collect::<Option<_>>().ok_or_else(lost)?,
                 ..new.clone()
-            };
+            });
             for part in missing {
-                self.put(objects, &upload, part, &objects.get(&own, part).await?).await?;
+                self.put(objects, upload, part, &objects.get(&own, part).await?).await?;
             }
-            objects.delete(&new.upload).await?;
+            self.discard(objects, new.upload).await;
             (_, missing) = self.offer(objects, &new).await?;
         }
         missing.is_empty().then_some(()).ok_or_else(lost)
@@ -281,20 +332,21 @@ impl Holder<'_> {
         let is_open = |row: &StoredFile| row.state != FileState::Deleting;
         let row = self.row(name).await?.filter(is_open).ok_or_else(not_offered)?;
         row.list.verify_part(&name, part, bytes)?;
-        let objects = self.service.objects(self.shard.id).await?;
-        self.put(&objects, &row.upload, part, bytes).await?;
+        let objects = self.service.store().await?;
+        self.put(&objects, row.upload, part, bytes).await?;
         // An erasure may have deleted the other objects meanwhile.
         if self.row(name).await?.filter(is_open).is_none_or(|now| now.upload != row.upload) {
-            objects.delete(&row.upload).await?;
+            self.discard(&objects, row.upload).await;
             return Err(not_offered());
         }
         Ok(())
     }
 
-    async fn put(&self, objects: &Objects, upload: &Upload, part: usize, bytes: &[u8]) -> Answer<()> {
-        if objects.setting.is_default && self.service.node.health().disk_low {
+    async fn put(&self, objects: &FileFolder, upload: Upload, part: usize, bytes: &[u8]) -> Answer<()> {
+        let is_default = self.shard.state.catalog().file_store().is_some_and(|setting| setting.is_default);
+        if is_default && self.service.node.health().disk_low {
             return Err(Problem::new(ProblemKind::DiskFull, "the disk of this node has no room for attachments"));
         }
-        objects.put(upload, part, self.service.random(), bytes).await
+        objects.put_fresh(UploadAt { shard: self.shard.id, upload }, part, self.service.random(), bytes).await
     }
 }

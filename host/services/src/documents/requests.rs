@@ -34,6 +34,7 @@ use crate::node::steps::known;
 use crate::shard::catalog::settings::CollectionSettings;
 use crate::shard::catalog::{Catalog, Collection};
 use crate::shard::keys::catalog as catalog_rows;
+use crate::shard::keys::erasure;
 use crate::shard::keys::horizon::{self, Horizon};
 use crate::shard::read::{self, VersionedView};
 
@@ -162,12 +163,12 @@ impl DocumentService {
         check_horizon(shard, scn, limit)
     }
 
-    /// According to the rows of this node.
+    /// According to the rows of this node. An erasure outlasts its collection, until another one takes the name.
     pub(crate) fn is_any_erased<'a>(&self, all: impl IntoIterator<Item = &'a Address>) -> Result<bool, read::Error> {
         for at in all {
             let state = &self.node.shard_of(&at.collection, &at.key).state;
-            if let Some(known) = state.catalog().collection(&at.collection)
-                && read::head(&state.store(), known.id, &at.key)?.is_some_and(|head| head.is_erased())
+            if let Some(last) = state.lives()?.of(&at.collection).last()
+                && erasure::is_erased(&state.store(), last.id, &at.key)?
             {
                 return Ok(true);
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use skerry_model::{Scn, VersionId};
+use skerry_model::VersionId;
 use skerry_store::KeyRange;
 use skerry_store::disk::DiskSpace;
 use tokio::time::Instant;
@@ -113,7 +113,7 @@ impl Sweep {
     async fn forget_versions(&mut self, seeks_collections: bool) -> Result<bool, Refused> {
         let history = self.history();
         let Self { node, shard, retention, .. } = &*self;
-        let readable = earlier(Scn::at_millis(node.clock().now_ms()), history);
+        let readable = earlier(node.retention_now()?, history);
         let before = shard.state.progress().complete_before(earlier(readable, retention.read));
         let version = shard.state.catalog().version;
         let rows = shard.state.store();

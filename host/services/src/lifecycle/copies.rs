@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
-use skerry_model::Scn;
 use skerry_model::problem::Problem;
 use skerry_model::request::Address;
 use skerry_store::KeyRange;
 
 use super::LifecycleService;
-use crate::documents::erased::ErasedContent;
-use crate::node::Shard;
+use crate::documents::erased;
+use crate::node::{Node, Shard};
 use crate::shard::format::Format;
 use crate::shard::keys::answer::ErasedViews;
 use crate::shard::keys::copies::{self, Cause, CopyId, CopyKind, CopyPage, DetachedCopy, Removal};
@@ -64,15 +63,13 @@ impl LifecycleService {
         shard: &'a Shard,
         kind: CopyKind,
     ) -> BoxStream<'a, Result<Vec<ErasedCopy>, Problem>> {
-        let erased = Arc::new(ErasedContent::since(&self.node, Scn::ZERO));
         let next = move |mut ranges: Vec<KeyRange>| {
             let rows = shard.state.store();
-            let erased = Arc::clone(&erased);
-            self.read_aside(move |_| {
+            self.read_aside(move |service| {
                 let Some(range) = ranges.pop() else { return Ok(None) };
                 let CopyPage { copies, rest } = copies::page(&rows, range)?;
                 ranges.extend(rest);
-                let found = copies.into_iter().filter_map(|copy| erased_in(&erased, copy).transpose());
+                let found = copies.into_iter().filter_map(|copy| erased_in(&service.node, copy).transpose());
                 Ok(Some((found.collect::<Result<_, _>>()?, ranges)))
             })
         };
@@ -138,10 +135,10 @@ impl LifecycleService {
     }
 }
 
-fn erased_in(erased: &ErasedContent, copy: DetachedCopy) -> Result<Option<ErasedCopy>, read::Error> {
+fn erased_in(node: &Node, copy: DetachedCopy) -> Result<Option<ErasedCopy>, read::Error> {
     let mut documents = Vec::new();
     for content in copy.contents {
-        let cause = erased.cause(&content.at, copy.as_of)?;
+        let cause = erased::cause(node, &content.at, copy.as_of)?;
         documents.extend(cause.map(|cause| ErasedPart { at: content.at, cause }));
     }
     Ok((!documents.is_empty()).then_some(ErasedCopy { id: copy.id, documents }))

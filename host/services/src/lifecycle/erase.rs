@@ -8,22 +8,26 @@ use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{CollectionName, DocumentKey, Epoch, ShardId, VersionId};
 
 use super::LifecycleService;
-use super::limits::ERASURE_POLL;
+use super::limits::{ERASED_AT_ONCE, ERASURE_POLL};
+use crate::archive::erasures::{Marker, erasing, unerased};
 use crate::consensus::network::call::PeerCall;
 use crate::consensus::network::message::Response;
+use crate::consensus::state_machine::ShardState;
 use crate::documents::write_path::Loader;
 use crate::evaluate::{removal, storage_problem};
 use crate::messages::Lane;
 use crate::node::Shard;
-use crate::node::limits::PROPOSAL_TIMEOUT;
+use crate::node::limits::{EVALUATIONS_MAX, PROPOSAL_TIMEOUT};
 use crate::node::maintenance::{Duty, Job, Step};
 use crate::node::refused::Refused;
 use crate::node::steps::known;
 use crate::shard::catalog::Collection;
+use crate::shard::catalog::lives::Life;
 use crate::shard::format::Format;
 use crate::shard::keys::copies::{CopyKind, Removal};
 use crate::shard::keys::erasure::{self, Erasure, ErasureScope};
 use crate::shard::log_effect::RepeatableEffect;
+use crate::shard::record::DocumentEffect;
 use crate::shard::{DocumentId, read};
 
 impl LifecycleService {
@@ -39,26 +43,47 @@ impl LifecycleService {
             return Err(Problem::new(ProblemKind::Refused, "nothing can be erased until all nodes are upgraded"));
         }
         self.node.await_catalog(catalog.version).await?;
-        let (id, mut by_shard) = (known(&catalog, name)?.id, BTreeMap::new());
+        let id = match self.last_life(name)? {
+            Some(life) if scope == ErasureScope::Document && catalog.format >= Format::CUSTODY => life.id,
+            Some(_) | None => known(&catalog, name)?.id,
+        };
+        let mut by_shard = BTreeMap::new();
         for key in keys {
             let shard = self.node.shard_of(name, &key);
             by_shard.entry(shard.id).or_insert((shard, Vec::new())).1.push((id, key));
         }
         for (shard, ids) in by_shard.values() {
-            let here = || self.erase_here(shard, scope, ids);
-            let call = || PeerCall::Erase { scope, documents: ids.clone() };
-            let index = self
-                .node
-                .call_at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, call, Response::into_logged)
-                .await?;
-            self.node.await_applied(shard, index).await?;
+            self.erase_at_leader(shard, scope, ids).await?;
         }
+        self.finish_all_erasures().await
+    }
+
+    pub(super) fn last_life(&self, name: &CollectionName) -> Result<Option<Life>, Problem> {
+        let lives = self.node.catalog_shard().state.lives().map_err(|error| storage_problem(&error))?;
+        Ok(lives.of(name).last().copied())
+    }
+
+    pub(super) async fn erase_at_leader(
+        &self,
+        shard: &Shard,
+        scope: ErasureScope,
+        ids: &[DocumentId],
+    ) -> Result<(), Problem> {
+        let here = || self.erase_here(shard, scope, ids);
+        let call = || PeerCall::Erase { scope, documents: ids.to_vec() };
+        let index =
+            self.node.call_at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, call, Response::into_logged).await?;
+        self.node.await_applied(shard, index).await
+    }
+
+    pub(super) async fn finish_all_erasures(&self) -> Result<(), Problem> {
         let finished = async {
             for shard in self.node.shards() {
                 self.node.read_index(shard).await?;
                 shard.await_resolved(shard.state.progress().scn).await?;
                 self.finish_erasures(shard).await?;
             }
+            self.archive.mark_places().await;
             Ok(())
         };
         finished.await.map_err(|cause: Problem| {
@@ -73,44 +98,62 @@ impl LifecycleService {
         scope: ErasureScope,
         ids: &'a [DocumentId],
     ) -> BoxFuture<'a, Result<u64, Refused>> {
-        let rewrite = move |loader: &mut Loader, id: &DocumentId, collection: &Collection| {
-            if scope == ErasureScope::History {
-                let working = loader.load(id)?;
-                if working.head().is_some_and(|head| head.conflicts > 0) {
-                    return Err(Problem::new(
-                        ProblemKind::Refused,
-                        "its open conflicts keep old values: settle them first",
-                    )
-                    .about(&id.1));
-                }
-                return removal::cut_off_past(&loader.context, collection, working)
-                    .map_err(|problem| problem.about(&id.1));
-            }
-            drop(loader.take_live(id));
-            let head = read::head(&loader.rows, id.0, &id.1).map_err(|error| storage_problem(&error))?;
-            Ok(removal::erase(id.clone(), head.as_ref(), i64::try_from(loader.context.now_ms).unwrap_or(i64::MAX)))
-        };
         Box::pin(async move {
-            let made = self.documents.rewrite(shard, ids, Arc::new(rewrite)).await?;
-            if scope == ErasureScope::Document {
-                return self.node.local_read_index(shard).await;
+            match scope {
+                ErasureScope::Document => self.erase_documents(shard, ids).await,
+                ErasureScope::History => self.erase_histories(shard, ids).await,
             }
-            let hide =
-                |((collection, key), version)| Erasure { collection, key, scope, version, epoch: Epoch::default() };
-            self.node.log_here(shard, RepeatableEffect::HideHistory(made.into_iter().map(hide).collect())).await
         })
+    }
+
+    /// Also erases the documents with the same address in the deleted collections of that name.
+    async fn erase_documents(&self, shard: &Shard, ids: &[DocumentId]) -> Result<u64, Refused> {
+        let mut rest = ids.to_vec();
+        for _ in 0..EVALUATIONS_MAX {
+            let catalog = shard.state.catalog();
+            let (present, deleted): (Vec<_>, Vec<_>) =
+                rest.into_iter().partition(|id| catalog.collection_by_id(id.0).is_some());
+            if !present.is_empty() {
+                self.documents.rewrite(shard, &present, Arc::new(erase_document)).await?;
+            }
+            self.erase_in_deleted(shard, deleted).await?;
+            let index = self.node.local_read_index(shard).await?;
+            let replica = Arc::clone(&shard.state);
+            let ids = ids.to_vec();
+            rest = self.read_aside(move |_| unerased_namesakes(&replica, ids)).await?;
+            if rest.is_empty() || catalog.format < Format::CUSTODY {
+                return Ok(index);
+            }
+        }
+        Err(Problem::unavailable(Outcome::Unknown, "the catalog keeps changing: try again").into())
+    }
+
+    /// Nothing else writes to a deleted collection, so its documents need no latches.
+    async fn erase_in_deleted(&self, shard: &Shard, ids: Vec<DocumentId>) -> Result<(), Refused> {
+        for page in ids.chunks(ERASED_AT_ONCE) {
+            self.node.ensure_leads(shard).await?;
+            let replica = Arc::clone(&shard.state);
+            let page = page.to_vec();
+            let effect =
+                self.read_aside(move |service| erasing(&replica, &page, service.node.clock().now_ms())).await?;
+            if let Some(effect) = effect {
+                self.node.propose(shard, effect).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn erase_histories(&self, shard: &Shard, ids: &[DocumentId]) -> Result<u64, Refused> {
+        let made = self.documents.rewrite(shard, ids, Arc::new(erase_history)).await?;
+        let scope = ErasureScope::History;
+        let hide = |((collection, key), version)| Erasure { collection, key, scope, version, epoch: Epoch::default() };
+        self.node.log_here(shard, RepeatableEffect::HideHistory(made.into_iter().map(hide).collect())).await
     }
 
     pub(super) fn finish_erasures_later(&self) -> BoxFuture<'static, ()> {
         let service = self.clone();
         let new_job = move || Finishing { service: service.clone(), finished: BTreeMap::new() };
         self.node.maintain(Duty::FinishErasures, ERASURE_POLL, new_job)
-    }
-
-    pub(super) fn repeat_lost_erasures(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
-        let service = self.clone();
-        let new_job = move |shard| Repeating { service: service.clone(), shard, checked: None };
-        self.node.maintain_shard(Duty::RepeatErasures, shard, ERASURE_POLL, new_job)
     }
 
     /// For each shard, the last one that no intent can precede.
@@ -137,6 +180,35 @@ impl LifecycleService {
         }
         self.archive.store_markers(shard).await
     }
+}
+
+fn erase_document(loader: &mut Loader, id: &DocumentId, _: &Collection) -> Result<Option<DocumentEffect>, Problem> {
+    drop(loader.take_live(id));
+    let head = read::head(&loader.rows, id.0, &id.1).map_err(|error| storage_problem(&error))?;
+    Ok(removal::erase(id.clone(), head.as_ref(), i64::try_from(loader.context.now_ms).unwrap_or(i64::MAX)))
+}
+
+fn erase_history(
+    loader: &mut Loader,
+    id: &DocumentId,
+    collection: &Collection,
+) -> Result<Option<DocumentEffect>, Problem> {
+    let working = loader.load(id)?;
+    if working.head().is_some_and(|head| head.conflicts > 0) {
+        let detail = "its open conflicts keep old values: settle them first";
+        return Err(Problem::new(ProblemKind::Refused, detail).about(&id.1));
+    }
+    removal::cut_off_past(&loader.context, collection, working).map_err(|problem| problem.about(&id.1))
+}
+
+/// The documents that the erasure of these must reach, and has not reached yet.
+fn unerased_namesakes(replica: &ShardState, ids: Vec<DocumentId>) -> Result<Vec<DocumentId>, read::Error> {
+    let lives = replica.lives()?;
+    let marker = |(collection, key): DocumentId| {
+        let (name, life) = lives.by_id(collection)?;
+        Some(Marker { collection: name.clone(), key, scn: life.deleted.unwrap_or(life.created) })
+    };
+    Ok(unerased(replica, &Vec::from_iter(ids.into_iter().filter_map(marker)))?.into_iter().collect())
 }
 
 /// Works on the shards that this node leads. Each of them can have copies of what any shard has erased.
@@ -170,32 +242,6 @@ impl Job for Finishing {
                 }
             }
             outcome
-        })
-    }
-}
-
-/// Erases the documents that have a marker in the archive, but whose erasure the shard has lost.
-struct Repeating {
-    service: LifecycleService,
-    shard: Arc<Shard>,
-    /// The archive whose markers the shard has.
-    checked: Option<String>,
-}
-
-impl Job for Repeating {
-    fn step(&mut self) -> BoxFuture<'_, Result<Step, Refused>> {
-        Box::pin(async move {
-            let Self { service, shard, checked } = self;
-            let archive = shard.state.catalog().archive.clone();
-            if archive != *checked {
-                service.node.local_read_index(shard).await?;
-                for ids in service.archive.lost_erasures(shard).await? {
-                    service.erase_here(shard, ErasureScope::Document, &ids).await?;
-                    tracing::info!(shard = %shard.id, documents = ids.len(), "erased again, as the archive demands");
-                }
-                *checked = archive;
-            }
-            Ok(Step::Done)
         })
     }
 }

@@ -137,7 +137,7 @@ impl Job for Expiring {
         Box::pin(async move {
             let catalog = self.shard.state.catalog();
             let timeline = self.service.node.timeline();
-            let now_ms = self.service.node.clock().now_ms();
+            let now_ms = self.service.node.retention_now()?.millis();
             let all = || {
                 catalog.collections().filter_map(|(name, known)| {
                     let expiry = catalog.active_expiry(name, timeline)?.clone();

@@ -49,7 +49,7 @@ impl Job for Fading {
         Box::pin(async move {
             let node = &self.service.node;
             let catalog = self.shard.state.catalog();
-            let up_to = earlier(Scn::at_millis(node.clock().now_ms()), self.window);
+            let up_to = earlier(node.retention_now()?, self.window);
             let may_fade = |known: &&Collection| {
                 let may_renew = known.shared().is_none()
                     || (catalog.may_renew(known) && catalog.links.check_restored(node.timeline()).is_ok());

@@ -24,3 +24,5 @@ pub(super) const EXPIRY_SECONDS_MAX: u64 = 36_525 * 24 * 60 * 60;
 pub(super) const FADING_PAUSE_MAX: Duration = Duration::from_secs(6 * 60 * 60);
 /// The shortest pause of an expiry or of the fading.
 pub(super) const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// Documents of deleted collections that one record erases.
+pub(super) const ERASED_AT_ONCE: usize = 256;

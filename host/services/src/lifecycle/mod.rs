@@ -3,8 +3,8 @@
 //! An erasure has four stages:
 //!
 //! 1. One version moves the document to [`Epoch::ERASED`](skerry_model::Epoch::ERASED). No read shows its earlier versions, and its
-//!    key takes no write again. Edges and linked clusters get that epoch like any other, and the highest epoch always wins.
-//! 2. The archive gets a marker (`erase.rs`), and the lists of stranded work lose their entries.
+//!    key takes no write again. The same happens in the deleted collections of its name, and in one that restores them (`ledger.rs`). Edges and linked clusters get that epoch like any other, and the highest epoch always wins.
+//! 2. All backups get a marker (`archive/erasures/mod.rs`), and the lists of stranded work lose their entries.
 //! 3. Garbage collection deletes the old versions after the history window. Then all other copies lose the content.
 //! 4. Each node purges its logs and rewrites its files, and logs that it has (`scrub.rs`).
 //!
@@ -18,7 +18,9 @@ mod copies;
 mod erase;
 mod expiry;
 mod fade;
+mod ledger;
 mod limits;
+mod places;
 mod scrub;
 mod sizes;
 mod status;
@@ -57,7 +59,11 @@ impl LifecycleService {
     pub fn duties(&self) -> Vec<BoxFuture<'static, ()>> {
         let mut all = vec![self.finish_erasures_later(), self.scrub_files()];
         for shard in self.node.shards() {
-            all.extend([self.repeat_lost_erasures(shard), self.delete_expired(shard), self.fade_removed_values(shard)]);
+            all.extend([
+                self.repeat_erasures_later(shard),
+                self.delete_expired(shard),
+                self.fade_removed_values(shard),
+            ]);
         }
         all
     }

@@ -12,10 +12,10 @@ use skerry_store::{Direction, Limit};
 use super::LifecycleService;
 use super::copies::ErasedPart;
 use super::limits::{EDGES_LISTED, ERASURES_LISTED};
-use crate::attachments::AttachmentService;
 use crate::documents::erased::last_erasure;
 use crate::documents::limits::SCAN_STEP;
 use crate::node::steps::known;
+use crate::shard::catalog::Collection;
 use crate::shard::keys::copies::{Cause, CopyKind, Removal};
 use crate::shard::keys::erasure::{self, Erasure, ErasureScope};
 use crate::shard::keys::{catalog, watermark};
@@ -31,7 +31,9 @@ impl LifecycleService {
         for shard in self.node.shards() {
             self.node.read_index(shard).await?;
         }
-        if let Some(at) = &at {
+        if let Some(at) = &at
+            && self.last_life(&at.collection)?.is_none()
+        {
             known(&*self.node.newest_catalog().await?, &at.collection)?;
         }
         let asked = at.clone();
@@ -47,11 +49,11 @@ impl LifecycleService {
             .collect();
         let of_nodes = newest.clone();
         let (mut copies, clean_since) = self.read_aside(move |service| service.at_nodes(&of_nodes, last)).await?;
-        copies.extend(self.in_archive(clean_since).await);
+        copies.extend(self.in_backups(&all, clean_since).await?);
         for kind in CopyKind::ALL {
             copies.extend(self.of_kind(*kind, at.as_ref(), &all).await?);
         }
-        let doubt = all.iter().find_map(|(_, erasure)| self.doubt_about(erasure));
+        let doubt = all.iter().find_map(|(at, erasure)| self.doubt_about(at, erasure));
         copies.extend(self.at_clusters(&newest, at.as_ref(), doubt));
         let edges = self.at_edges(&newest, doubt).await?;
         let further_edges = edges.len().saturating_sub(EDGES_LISTED);
@@ -62,8 +64,11 @@ impl LifecycleService {
             history_only: it.scope == ErasureScope::History,
             time: i64::try_from(it.version.scn.millis()).unwrap_or(i64::MAX),
         };
+        // An erasure has a row in each collection of its name.
+        let mut seen = BTreeSet::new();
+        let is_new = |(at, it): &(Address, Erasure)| it.scope == ErasureScope::History || seen.insert(at.clone());
         Ok(ErasureStatus {
-            erased: all.into_iter().rev().take(ERASURES_LISTED).map(describe).collect(),
+            erased: all.into_iter().rev().filter(is_new).take(ERASURES_LISTED).map(describe).collect(),
             copies,
             further_edges,
         })
@@ -79,7 +84,7 @@ impl LifecycleService {
         let traits = kind.traits();
         let removals = [traits.on_erasure, traits.on_history_erasure, traits.on_collection_deleted];
         if removals.contains(&Removal::InStore) {
-            return Ok(Vec::from_iter(self.in_file_store(asked).await?));
+            return self.in_file_stores(asked, listed).await;
         }
         let is_in_question = |ErasedPart { at, cause }: &&ErasedPart| {
             listed.iter().any(|(erased, _)| erased == at) || (asked.is_none() && *cause == Cause::HistoryErased)
@@ -100,8 +105,13 @@ impl LifecycleService {
     }
 
     /// Why an edge or a cluster may keep content although it has read past an erasure.
-    fn doubt_about(&self, erasure: &Erasure) -> Option<&'static str> {
-        if self.node.catalog_shard().state.catalog().collection_by_id(erasure.collection).is_none() {
+    fn doubt_about(&self, at: &Address, erasure: &Erasure) -> Option<&'static str> {
+        let catalog = self.node.catalog_shard().state.catalog();
+        let is_repeated = |known: &Collection| {
+            let rows = self.node.shard_of(&at.collection, &at.key).state.store();
+            known.id == erasure.collection || erasure::is_erased(&rows, known.id, &at.key).unwrap_or(false)
+        };
+        if !catalog.collection(&at.collection).is_some_and(is_repeated) {
             return Some("the collection was deleted, perhaps before the erasure arrived there");
         }
         (erasure.scope == ErasureScope::History).then_some("an erasure of history leaves old values in its files")
@@ -143,34 +153,6 @@ impl LifecycleService {
             copies.extend(since.is_none().then(|| RemainingCopy::new(Holder::Node, format!("node-{node}"), &reason)));
         }
         Ok((copies, clean.into_iter().min()))
-    }
-
-    async fn in_archive(&self, clean_since: Option<Scn>) -> Option<RemainingCopy> {
-        let url = self.node.catalog_shard().state.catalog().archive.clone()?;
-        let reason = match clean_since {
-            None => "in all backups, also in new ones until a node has rewritten its files".to_owned(),
-            Some(since) => match self.archive.oldest_backup().await {
-                Ok(oldest) if oldest > Some(since) => return None,
-                Ok(_) => {
-                    format!("in the backups up to {}, until `skerry backup prune` deletes them", utc(since.millis()))
-                }
-                Err(problem) => format!("it cannot be read: {problem}"),
-            },
-        };
-        Some(RemainingCopy::new(Holder::Archive, url, &reason))
-    }
-
-    async fn in_file_store(&self, at: Option<&Address>) -> Result<Option<RemainingCopy>, Problem> {
-        let Some(store) = self.node.catalog_shard().state.catalog().file_store().cloned() else { return Ok(None) };
-        let Self { node, documents, archive, links, .. } = self.clone();
-        let reason = if store.owner.0 != node.timeline() {
-            "attachments from before the restore, until `skerry attachments resume`"
-        } else if (AttachmentService { node, documents, archive, links }).has_erased(at).await? {
-            "attachments: they are deleted within seconds, if the store can be reached"
-        } else {
-            return Ok(None);
-        };
-        Ok(Some(RemainingCopy::new(Holder::Store, store.url, reason)))
     }
 
     fn at_clusters(&self, newest: &Newest, asked: Option<&Address>, doubt: Option<&str>) -> Vec<RemainingCopy> {
@@ -235,7 +217,7 @@ impl LifecycleService {
     }
 }
 
-fn utc(millis: u64) -> String {
+pub(super) fn utc(millis: u64) -> String {
     let time = i64::try_from(millis).ok().and_then(|millis| jiff::Timestamp::from_millisecond(millis).ok());
     format!("{:.0}", time.unwrap_or(jiff::Timestamp::MAX))
 }

@@ -121,7 +121,7 @@ impl Purge {
         &mut self,
         PurgeCursor { collection, engine, heads }: PurgeCursor,
     ) -> Result<Option<PurgeCursor>, Refused> {
-        let before = earlier(Scn::at_millis(self.service.node.clock().now_ms()), self.window);
+        let before = earlier(self.service.node.retention_now()?, self.window);
         let rows = self.shard.state.store();
         let (keys, rest) = self.service.read_aside(move || unpurged(&rows, engine, heads, before)).await?;
         for key in keys {

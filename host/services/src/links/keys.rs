@@ -15,7 +15,7 @@ use super::LinkService;
 use super::feed::LinkFeed;
 use super::limits::{LINK_BATCH_BYTES_MAX, LINK_KEYS_STEP};
 use super::message::{AnnouncedKey, LinkedKey};
-use crate::documents::erased::ErasedContent;
+use crate::documents::erased;
 use crate::messages::link::LinkRequest;
 use crate::node::Node;
 use crate::shard::keys::answer::{self, StoredAnswer};
@@ -227,7 +227,7 @@ fn sort_keys(node: &Node, keys: Vec<LinkedKey>) -> Result<(Vec<LinkedKey>, Vec<R
     let (mut new, mut repeated) = (Vec::new(), Vec::new());
     for mut key in keys {
         // This cluster may have scrubbed its files of an erasure that the source has not heard of.
-        ErasedContent::hide_in(node, &mut key.answer)?;
+        erased::hide_in(node, &mut key.answer)?;
         let stored = stored_under(node, &key.key)?;
         let mut same =
             stored.iter().filter(|it| it.request == key.key.request).filter_map(|it| it.result.as_ref().ok());

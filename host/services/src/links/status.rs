@@ -14,8 +14,8 @@ use crate::node::Shard;
 use crate::shard::catalog::Catalog;
 use crate::shard::catalog::links::Link;
 use crate::shard::format::Release;
-use crate::shard::keys::feed;
 use crate::shard::keys::link::{self, RemoteShard};
+use crate::shard::keys::{feed, file_notes};
 use crate::shard::read;
 
 /// The beginning of the advice that still holds after the other cluster is removed.
@@ -71,6 +71,13 @@ impl LinkService {
         let untaken = self.untaken(id, catalog.feeds_of(id))?;
         let holds =
             untaken.held > 0 || !untaken.clashes.is_empty() || report.shards.values().any(|it| !it.held.is_empty());
+        let rows = self.node.catalog_shard().state.store();
+        let mut file_lags = Vec::new();
+        for (is_incoming, direction) in [(true, "from"), (false, "to")] {
+            let reason = file_notes::link_lag(&rows, id, is_incoming)?;
+            file_lags
+                .extend(reason.map(|reason| format!("attachments {direction} {} are behind: {reason}", other.name)));
+        }
         let state = match lag_ms {
             _ if link.is_paused => ReplicaState::Paused,
             _ if !self.is_in_contact(id) || report.clock.is_some_and(|(_, ms)| check_clocks(ms).is_err()) => {
@@ -80,10 +87,12 @@ impl LinkService {
             Some(_) if link.is_torn || link.catch_up.as_ref().is_some_and(|it| it.is_restore) => ReplicaState::Copying,
             Some(_) if holds => ReplicaState::Holding,
             Some(lag_ms) if u128::from(lag_ms) > BEHIND_AFTER.as_millis() => ReplicaState::Behind,
+            Some(_) if !file_lags.is_empty() => ReplicaState::Behind,
             Some(_) => ReplicaState::Current,
         };
         let (name, mut advice) =
             (catalog.links.name_of(id), self.advice(catalog, id, (link, state), &report, &untaken));
+        advice.extend(file_lags);
         if let count @ 1.. = self.stranded_count()? {
             advice.push(format!("{count} documents have writes that wait for a person: see `skerry stranded list`"));
         }

@@ -18,16 +18,16 @@ mod selected;
 
 use std::sync::Arc;
 
-use futures::future::{BoxFuture, try_join_all};
+use futures::future::BoxFuture;
 use skerry_api::queries::{Allowance, ChangeListener, LiveQueries, Queries};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::{Consistency, Moment};
 use skerry_model::{CollectionId, CollectionName, Scn, VersionId};
 use skerry_query::{Answer, IndexList, Query};
 
-use crate::documents::moment::ReadMoment;
 use self::limits::QUERY_ATTEMPTS_MAX;
 use crate::documents::DocumentService;
+use crate::documents::moment::ReadMoment;
 use crate::documents::requests::{NOW, collection_at};
 use crate::env::executor::compute;
 use crate::evaluate::query::{QueryReader, ShardMoment};

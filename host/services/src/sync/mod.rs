@@ -50,7 +50,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use skerry_api::serve::Capacity;
 use parking_lot::Mutex;
 use skerry_api::memory::Memory;
 use skerry_model::{ShardId, VersionId};
@@ -89,8 +88,6 @@ pub struct SyncService {
     chain_latches: Slots<ChainId>,
     watchers: Arc<Watchers>,
     admission: Arc<AdmissionControl>,
-    /// The edges that can wait at this node.
-    edges_max: usize,
     shared: Arc<SharedReads>,
     feed_ends: Arc<Mutex<BTreeMap<ShardId, FeedEnd>>>,
     /// One pull at a time takes idle shards to a cut. The others then find it reached.
@@ -120,7 +117,6 @@ impl SyncService {
             chain_latches: Slots::new(1),
             watchers: Arc::default(),
             admission: Arc::default(),
-            edges_max: Capacity::of_process().edges,
             shared: Arc::default(),
             feed_ends: Arc::default(),
             cutting: Arc::new(Semaphore::new(1)),

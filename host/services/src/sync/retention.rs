@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use skerry_model::Scn;
 
 use crate::evaluate::storage_problem;
 use crate::membership::limits::STEER_PAUSE;
@@ -35,8 +34,7 @@ impl Job for FeedRetention {
     fn step(&mut self) -> BoxFuture<'_, Result<Step, Refused>> {
         Box::pin(async move {
             let Self { node, shard, window } = &*self;
-            let before =
-                shard.state.progress().complete_before(earlier(Scn::at_millis(node.clock().now_ms()), *window));
+            let before = shard.state.progress().complete_before(earlier(node.retention_now()?, *window));
             let rows = shard.state.store();
             let old =
                 rows.read(move |rows| read::next_entries(rows, feed::floor::<read::Error>(rows)?, before, FEED_STEP));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use skerry_api::access::{Principal, Proof};
 use skerry_api::memory::Reserved;
+use skerry_api::serve::Capacity;
 use skerry_channel::call::SyncCall;
 use skerry_channel::envelope::{
     self, AnswerAdditions, AnswerEnvelope, MOVE_WAITS, NAMED_NODES_MAX, RIGHTS_CHANGED, RequestAdditions,
@@ -68,7 +69,7 @@ impl SyncService {
         }
         // A token can be that of a whole fleet.
         let holder = matches!(sender.proof, Proof::User(_) | Proof::Edge(_)).then_some(&sender.name);
-        let seat = self.admission.seat(&call, holder, self.edges_max)?;
+        let seat = self.admission.seat(&call, holder, Capacity::of_process().edges)?;
         match &mut *call {
             SyncCall::Base(RequestEnvelope { message: message::Request::Hello(hello), .. }) => {
                 self.admission.enter().await?;

@@ -12,12 +12,12 @@ use serde::Serialize;
 use skerry_api::transactions::Marked;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::transaction::{IdempotencyKey, Transaction, TransactionId};
-use skerry_model::{Nonce, Scn, ShardId, cbor};
+use skerry_model::{Nonce, ShardId, cbor};
 use skerry_store::{Direction, Limit, OrderedStore};
 
 use super::open::not_found;
 use super::{TransactionService, unexpected_reply};
-use crate::documents::erased::ErasedContent;
+use crate::documents::erased;
 use crate::documents::write_path::panicked;
 use crate::env::executor::compute;
 use crate::evaluate::storage_problem;
@@ -102,7 +102,7 @@ impl TransactionService {
     pub(super) async fn without_erased(&self, mut stored: Answer) -> Result<Answer, Problem> {
         let node = self.0.node.clone();
         futures::future::try_join_all(node.shards().iter().map(|shard| node.read_index(shard))).await?;
-        let hide = move || ErasedContent::hide_in(&node, &mut stored).map(|()| stored);
+        let hide = move || erased::hide_in(&node, &mut stored).map(|()| stored);
         let hidden = compute(self.0.node.readers(), hide).await.ok_or_else(panicked)?;
         hidden.map_err(|error| storage_problem(&error))
     }
@@ -213,8 +213,7 @@ impl TransactionService {
     /// Deletes the oldest answers if they are old enough. Returns whether there may be more.
     pub(super) async fn forget_answers(&self, shard: &Shard) -> Result<bool, Refused> {
         let node = &self.0.node;
-        // By the clock and not by the last SCN, which may be ahead of it.
-        let before = earlier(Scn::at_millis(node.clock().now_ms()), ANSWER_KEPT);
+        let before = earlier(node.retention_now()?, ANSWER_KEPT);
         let rows = shard.state.store();
         let old = rows.read(move |rows| {
             let old = answer::stored_between(answer::tally::<read::Error>(rows)?.oldest, before);

@@ -8,6 +8,7 @@ mod documents;
 mod erasures;
 mod links;
 mod refused;
+mod torn;
 
 use std::collections::BTreeSet;
 
@@ -24,13 +25,14 @@ use super::catalog::{Catalog, CatalogStep};
 use super::finished::{FinishedChange, FinishedChanges};
 use super::format::Format;
 use super::intents::{Access, Intents, StandingIntents};
+use super::keys::clock::RetentionClock;
 use super::keys::ended::Ended;
 use super::keys::head::Head;
 use super::keys::header::Header;
 use super::keys::horizon::Horizon;
 use super::keys::{
-    archived, attachment, audit, automerge, catalog, change, decision, edge, ended, erasure, feed, fold, head, horizon,
-    issuers, lineage, plugin, token, tombstone, version,
+    archived, attachment, audit, automerge, catalog, change, clock, decision, edge, ended, erasure, feed, file_notes,
+    fold, head, horizon, issuers, lineage, plugin, token, tombstone, version,
 };
 use super::log_effect::{LogEffect, LogRecord, RepeatableEffect};
 use super::record::{Applied, Effect};
@@ -120,7 +122,7 @@ pub fn apply_record(shard: ShardView<'_>, index: u64, record: &LogRecord) -> Res
         LogEffect::Setting(version, step) => {
             change_catalog(shard, *version, step.clone().into(), Position { index, scn, catalog_scn })?
         }
-        LogEffect::Repeatable(effect) => apply_repeatable(shard.rows, effect, scn)?,
+        LogEffect::Repeatable(effect) => apply_repeatable(shard, effect, scn)?,
     };
     assert!(application.scn > shard.header.scn, "the SCNs of a shard increase strictly");
     assert!(
@@ -162,6 +164,9 @@ fn change_catalog(
     if known.format < Format::CONSOLE && next.format >= Format::CONSOLE {
         conflicts::build_step(&mut batch, rows, &head::all())?;
     }
+    if known.format < Format::CUSTODY && next.format >= Format::CUSTODY {
+        clock::write(&mut batch, RetentionClock::at(scn.millis()));
+    }
     if let CatalogChange::Base(CatalogStep::Edge { name, command }) = &change {
         links::steer_edge(&mut batch, rows, (name, *command), scn)?;
     }
@@ -171,7 +176,8 @@ fn change_catalog(
     Ok(Application { batch, applied: Applied::Installed { scn }, catalog: Some(next), ..Application::new(scn) })
 }
 
-fn apply_repeatable(rows: &dyn OrderedStore, effect: &RepeatableEffect, scn: Scn) -> Result<Application, Error> {
+fn apply_repeatable(shard: ShardView<'_>, effect: &RepeatableEffect, scn: Scn) -> Result<Application, Error> {
+    let rows = shard.rows;
     let mut batch = Batch::new();
     match effect {
         RepeatableEffect::ListWork(offered) => refused::list(&mut batch, rows, offered)?,
@@ -182,6 +188,13 @@ fn apply_repeatable(rows: &dyn OrderedStore, effect: &RepeatableEffect, scn: Scn
             erasure::write_scrub(&mut batch, (*node, *timeline), *up_to, scn);
         }
         RepeatableEffect::File(change) => attachment::apply(&mut batch, rows, change, scn)?,
+        RepeatableEffect::NoteFiles(note) => file_notes::write(&mut batch, note),
+        RepeatableEffect::Clock(event) => {
+            if let Some(before) = clock::read(rows)? {
+                clock::write(&mut batch, before.after(*event));
+            }
+        }
+        RepeatableEffect::ListTorn(documents) => torn::list(&mut batch, shard, documents)?,
         RepeatableEffect::FileCursor { cluster, is_pull, position } => {
             batch.put(attachment::cursor_key(*cluster, *is_pull), position.clone());
         }
@@ -499,7 +512,8 @@ fn forget_document(
         }
     }
     let erasure = erasure::of(rows, collection, key)?;
-    if erasure.is_some() {
+    // An erased key stays known after its collection.
+    if erasure.is_some() && !(head.is_erased() && known.format >= Format::CUSTODY) {
         batch.delete(erasure::floor_key(collection, key));
     }
     if let Some((cluster, born_as)) = birthplace {

@@ -6,11 +6,15 @@
 pub mod attachments;
 #[doc(hidden)]
 pub mod change;
+#[doc(hidden)]
+pub mod custody;
 pub mod deletions;
 #[doc(hidden)]
 pub mod expiry;
 pub mod indexes;
 pub mod links;
+#[doc(hidden)]
+pub mod lives;
 mod migrated;
 mod problems;
 pub mod restores;
@@ -81,8 +85,13 @@ pub struct Catalog {
     rules: BTreeMap<CollectionName, RuleEntry>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     expiries: BTreeMap<CollectionName, expiry::Expiry>,
+    /// How often each expiry was set or removed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    expiry_revisions: BTreeMap<CollectionName, u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     file_store: Option<attachments::FileStore>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    custody: custody::Custody,
     #[serde(skip)]
     names: NameIndex,
 }
@@ -636,14 +645,14 @@ impl Catalog {
             CatalogStep::RollBackPlugin { name, from, to, reason } => next.roll_back(name, *from, *to, reason.as_ref()),
             CatalogStep::Members(step) => next.members.take(step),
             CatalogStep::SetSchema { name, schema } => next.set_schema(name, schema.as_ref()),
-            CatalogStep::SetArchive(url) => next.archive.clone_from(url),
+            CatalogStep::SetArchive(url) => next.set_archive(url.as_ref()),
             CatalogStep::SetWhenFull(when_full) => next.when_full = *when_full,
             CatalogStep::RaiseFormat(format) => next.format = next.format.max(*format),
             CatalogStep::Links(step) => next.take_link_step(step),
             CatalogStep::Index { name, step } => next.take_index_step(name, step),
             CatalogStep::Edge { .. } => {}
             CatalogStep::Migrated(creation) => next = self.after_migrated(creation),
-            CatalogStep::Restore { name, step } => next.restores.take(name, *step),
+            CatalogStep::Restore { name, step } => next.take_restore_step(name, *step),
         }
         next.forget_versions();
         next

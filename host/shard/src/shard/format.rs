@@ -46,7 +46,8 @@ impl Format {
     /// have signatures, and shards list the refused work of edges. Documents can be erased, can expire, and have attachments.
     pub const SELECTORS: Self = Self(16);
     /// One step creates a collection with all its settings, and the writes of a restore name it. Responses under idempotency
-    /// keys lose erased content.
+    /// keys lose erased content. Backups have the attachments, erasures outlast their collections, and a retention clock decides
+    /// what is old.
     #[doc(hidden)]
     pub const CUSTODY: Self = Self(17);
 

@@ -96,3 +96,13 @@ pub const LISTED_WORK_MAX: usize = 1_000;
 pub const LISTED_WORK_BYTES_MAX: usize = 16 << 20;
 /// Rows that are read at once to count the size of a collection.
 pub(super) const SIZES_STEP_ROWS: usize = 1_024;
+/// Earlier timelines that the catalog remembers.
+pub(super) const EARLIER_TIMELINES_MAX: usize = 100;
+/// Single backups, former archives and former stores of attachments that the catalog lists.
+pub(super) const PLACES_MAX: usize = 1_000;
+/// A jump of the clock up to this length counts at once, so that a weekend delays nothing.
+#[doc(hidden)]
+pub const CLOCK_GAP_TRUSTED: Duration = Duration::from_secs(3 * 24 * 60 * 60);
+/// A longer gap up to this length counts once the cluster has run for [`CLOCK_GAP_PROBATION`].
+pub(super) const CLOCK_GAP_UNATTENDED_MAX: Duration = Duration::from_secs(60 * 24 * 60 * 60);
+pub(super) const CLOCK_GAP_PROBATION: Duration = Duration::from_secs(24 * 60 * 60);

@@ -9,8 +9,11 @@ use super::catalog::change::{CatalogChange, ChangeTraits, SettingStep};
 use super::format::Format;
 use super::keys::answer::ErasedViews;
 use super::keys::attachment::FileChange;
+use super::keys::clock::ClockEvent;
 use super::keys::erasure::Erasure;
+use super::keys::file_notes::FileNote;
 use super::keys::refused::ListedWork;
+use super::keys::stranded::TornDocuments;
 use super::raft::Command;
 use super::record::{Effect, LinkNote, Record, Unreadable};
 
@@ -56,6 +59,10 @@ pub enum RepeatableEffect {
         is_pull: bool,
         position: Bytes,
     },
+    NoteFiles(FileNote),
+    Clock(ClockEvent),
+    /// Lists documents of a transaction that a recovery has kept in part, each with its present content.
+    ListTorn(TornDocuments),
 }
 
 /// A decoded [`LinkNote`].
@@ -190,6 +197,10 @@ impl RepeatableEffect {
                 row(Format::SELECTORS, Document(&change.file().document), Content, on_low_disk)
             }
             Self::FileCursor { .. } => row(Format::SELECTORS, Nothing, Upkeep, Refuse),
+            // Garbage collection waits for both.
+            Self::NoteFiles(_) | Self::Clock(_) => row(Format::CUSTODY, Nothing, Upkeep, Allow),
+            // The list of stranded documents takes the read index.
+            Self::ListTorn(_) => row(Format::CUSTODY, Nothing, Content, Allow),
         }
     }
 }

@@ -3,6 +3,7 @@
 pub mod collection;
 pub(super) mod copy;
 pub(super) mod moment;
+mod prune;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -12,23 +13,29 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::tz::TimeZone;
-use jiff::{Span, Timestamp, ZonedDateTime};
-use skerry_api::cli::{Output, utc};
+use jiff::{Timestamp, ZonedDateTime};
+use skerry_api::cli::{Output, plain, utc};
 use skerry_api::client::{self, Client};
 use skerry_model::causes::with_causes;
 use skerry_model::env::{Clock, SystemClock, SystemRandom};
 use skerry_model::request;
 use skerry_model::{ClusterId, CollectionName, NodeId, RestorePointName, Scn, Timeline, VersionId};
+use skerry_store::disk::{DiskProbe as _, FolderDisk};
 
 use self::collection::{Past, Surroundings, Wanted};
 use self::copy::{RunningCopy, Scratch};
 use self::moment::MomentText;
+pub(super) use self::prune::prune;
+use super::attachments::warn_of_lacking;
 use super::recover::access_lines;
 use super::serve::{self, HostPort};
 use crate::archive::encryption::{self, Key};
-use crate::archive::restore::{self, Archive, Moment, Target};
+use crate::archive::folder::UnfinishedFolder;
+use crate::archive::restore::{
+    self, Archive, FileOptions, FileUse, IncompleteErasures, Moment, Request, Restoration, SkippedErasures, Target,
+};
 use crate::archive::route;
-use crate::archive::store::{self, Store, Stores, SystemStores};
+use crate::archive::store::{self, NodeStores, Store, Stores, SystemStores};
 use crate::lost_quorum::Recovered;
 use crate::shard::raft::NodeAddress;
 
@@ -89,6 +96,9 @@ pub(super) struct Restore {
     /// Without this option, everybody who had access at that moment has it again, unless the archive knows that it was revoked later
     #[arg(long, requires = "data")]
     only_admins: bool,
+    /// Go on although markers of erased documents are damaged or lost. Those documents return, so erase them again
+    #[arg(long, requires = "from")]
+    accept_incomplete_erasures: bool,
 }
 
 /// The archive that a command reads.
@@ -130,7 +140,7 @@ pub(super) enum Error {
     Running,
     #[error(
         "the archive has several timelines, one for each restore without --copy: choose one with --timeline, normally the \
-         last. {0}"
+         last that is no practice restore. {0}"
     )]
     SeveralEnds(String),
     #[error("--into takes the documents of one collection: restore the others with commands of their own")]
@@ -180,6 +190,13 @@ fn sentence(error: &restore::Error) -> String {
         restore::Error::Route(gap @ route::Error::Gap { last, .. }) => {
             format!("{gap}; the last moment before the gap is --at {last} ({})", time(last))
         }
+        restore::Error::Apply { source, .. }
+            if let Some(lost) = source.get_ref().filter(|it| it.is::<IncompleteErasures>()) =>
+        {
+            format!(
+                "{lost}: let the running cluster store them again with skerry backup archive URL, or restore with --accept-incomplete-erasures"
+            )
+        }
         // Errors of the databases do not repeat their causes, such as a full disk.
         other => with_causes(other),
     }
@@ -227,9 +244,8 @@ impl Restore {
         let data = folder.data();
         let addresses = copy::free_addresses().await?;
         let work = async {
-            self.restore_into((&data, Target::copy(addresses)), client, moment, output).await?;
+            self.restore_into((&data, Target::copy(addresses)), FileUse::Borrow, client, moment, output).await?;
             let copy = RunningCopy::start(&data, addresses, self.source.key()?).await?;
-            super::attachments::follow_move(&copy.client, client).await;
             let past = Past { client: &copy.client, moment: None };
             let done = collection::restore(surroundings, &wanted, past).await;
             copy.stop().await;
@@ -240,11 +256,12 @@ impl Restore {
 
     async fn restore_into(
         &self,
-        target: (&Path, Target),
+        (folder, target): (&Path, Target),
+        files: FileUse,
         client: &Client,
         moment: &MomentText,
         output: Output,
-    ) -> Result<Recovered, Error> {
+    ) -> Result<Restoration, Error> {
         let archives = self.source.archives(client).await?;
         // The newest one may be a forgotten practice restore. The archive cannot tell an idle cluster from one that has ended.
         let ends: Vec<_> = archives.iter().filter_map(|it| Some((it.timeline(), it.last()?))).collect();
@@ -253,7 +270,9 @@ impl Restore {
                 ends.into_iter().map(|(timeline, last)| format!("{timeline} ends at {}", utc_of(last))).collect();
             return Err(Error::SeveralEnds(ends.join(", ")));
         }
-        Ok(restore(archives, client, moment, target, OnDamage::UseOlder, output).await?.1)
+        let job = self.source.job(client, folder, target, files).await?;
+        let job = Job { accepts_incomplete_erasures: self.accept_incomplete_erasures, ..job };
+        Ok(restore(archives, client, moment, job, output).await?.1)
     }
 
     async fn cluster(&self, client: &Client, folder: &Path, moment: &MomentText, output: Output) -> Result<(), Error> {
@@ -267,7 +286,8 @@ impl Restore {
             replay_edges: edges == Edges::Replay,
             only_admins: self.only_admins,
         };
-        let restored = self.restore_into((folder, target), client, moment, output).await?;
+        let Restoration { recovered: restored, files, .. } =
+            self.restore_into((folder, target), FileUse::Keep, client, moment, output).await?;
         let text = |restored: &Recovered| {
             let mut serve = format!("skerry serve --data {} --http {}", folder.display(), self.http);
             if self.node_id != 1 {
@@ -276,8 +296,8 @@ impl Restore {
             if let Some(node_addr) = &self.node_addr {
                 serve.push_str(&format!(" --node-addr {node_addr}"));
             }
-            // The restored cluster continues the archive.
-            if let Some(key_file) = self.source.key_file.as_ref().filter(|_| !self.copy) {
+            // The restored cluster continues the archive, and its attachments are encrypted.
+            if let Some(key_file) = self.source.key_file.as_ref().filter(|_| !self.copy || files.has_store) {
                 serve.push_str(&format!(" --key-file {}", key_file.display()));
             }
             let until = utc_of(restored.scn);
@@ -352,21 +372,43 @@ async fn in_cluster(client: &Client, moment: &MomentText) -> Result<request::Mom
     }))
 }
 
-/// Deletes everything from an archive that is needed only for moments before this time. Returns how many objects there were.
-pub(super) async fn prune(source: &Source, client: &Client, keep: Span) -> Result<u64, Error> {
-    let since = now().checked_sub(keep.abs()).map_err(|_| Error::Keep)?.timestamp();
-    let (all, running) = source.timelines(client).await?;
-    Ok(Archive::prune(&all, Scn::end_of_millis(millis(since)), running).await?)
-}
-
 impl Source {
-    /// Opens the archive. Without a URL it is that of the running cluster.
+    /// Without `--from`, it is the archive of the running cluster.
+    async fn url(&self, client: &Client) -> Result<String, Error> {
+        match &self.from {
+            Some(url) => Ok(url.clone()),
+            None => client.backups().await?.archive.ok_or(Error::NoArchive),
+        }
+    }
+
     async fn open(&self, client: &Client) -> Result<Store, Error> {
-        let url = match &self.from {
-            Some(url) => url.clone(),
-            None => client.backups().await?.archive.ok_or(Error::NoArchive)?,
+        Ok(SystemStores { key: self.key()? }.open(&self.url(client).await?, false)?)
+    }
+
+    /// A restore from this archive, with the usual choices.
+    pub(super) async fn job<'a>(
+        &self,
+        client: &Client,
+        folder: &'a Path,
+        target: Target,
+        files: FileUse,
+    ) -> Result<Job<'a>, Error> {
+        let running = client.clone().with_timeout(ANSWER_TIMEOUT);
+        let moved_store = if files == FileUse::Keep {
+            None
+        } else {
+            running.attachment_store().await.ok().and_then(|store| store.url)
         };
-        Ok(SystemStores { key: self.key()? }.open(&url, false)?)
+        Ok(Job {
+            folder,
+            target,
+            files,
+            stores: SystemStores { key: self.key()? },
+            archive: self.url(client).await?,
+            moved_store,
+            on_damage: OnDamage::UseOlder,
+            accepts_incomplete_erasures: false,
+        })
     }
 
     pub(super) fn key(&self) -> Result<Option<Arc<Key>>, Error> {
@@ -402,24 +444,45 @@ pub(super) enum OnDamage {
     UseOlder,
 }
 
+/// The choices for one restore of a cluster.
+pub(super) struct Job<'a> {
+    pub(super) folder: &'a Path,
+    pub(super) target: Target,
+    pub(super) files: FileUse,
+    pub(super) stores: SystemStores,
+    /// The URL of the archive.
+    pub(super) archive: String,
+    /// See [`FileOptions::moved_store`].
+    pub(super) moved_store: Option<String>,
+    pub(super) on_damage: OnDamage,
+    pub(super) accepts_incomplete_erasures: bool,
+}
+
 /// Restores an archive, with a progress bar.
 pub(super) async fn restore(
     archives: Vec<Archive>,
     client: &Client,
     moment: &MomentText,
-    (folder, target): (&Path, Target),
-    on_damage: OnDamage,
+    job: Job<'_>,
     output: Output,
-) -> Result<(Archive, Recovered), Error> {
+) -> Result<(Archive, Restoration), Error> {
+    for archive in archives.iter().filter(|_| archives.len() > 1) {
+        if archive.is_practice().await? {
+            output.warn(&format!(
+                "timeline {} is a practice restore: it has run beside the original",
+                archive.timeline()
+            ));
+        }
+    }
     let (mut archive, to) = choose(archives, moment, output)?;
-    if !target.is_copy
+    if !job.target.is_copy
         && let Ok(running) = client.clone().with_timeout(ANSWER_TIMEOUT).cluster().await
         && running.cluster == archive.cluster()
     {
         return Err(Error::Running);
     }
-    let restored = loop {
-        let error = match with_progress(&archive, to, (folder, target.clone())).await {
+    let mut restored = loop {
+        let error = match with_progress(&archive, to, &job).await {
             Ok(restored) => break restored,
             Err(error) => error,
         };
@@ -429,7 +492,7 @@ pub(super) async fn restore(
             note_damage(&archive, &error, output).await;
         }
         let may_go_back =
-            on_damage == OnDamage::UseOlder && error.is_damage() && matches!(error, restore::Error::Base(_));
+            job.on_damage == OnDamage::UseOlder && error.is_damage() && matches!(error, restore::Error::Base(_));
         match archive.without_base_for(to).filter(|_| may_go_back) {
             Some(older) => archive = older,
             None => return Err(error.into()),
@@ -437,8 +500,41 @@ pub(super) async fn restore(
         output.warn(&format!("a backup is damaged, so the one before it is used: {error}"));
     };
     // Nothing was written between a shard's last record and the wanted moment, or the end that all shards reach.
-    let scn = to.or_else(|| archive.last()).unwrap_or(restored.scn);
-    Ok((archive, Recovered { scn, ..restored }))
+    restored.recovered.scn = to.or_else(|| archive.last()).unwrap_or(restored.recovered.scn);
+    warn_about(&restored, output);
+    Ok((archive, restored))
+}
+
+fn warn_about(
+    Restoration { files, incomplete_erasures, skipped_erasures, recovered: _ }: &Restoration,
+    output: Output,
+) {
+    const NAMED_MAX: usize = 20;
+    incomplete_erasures.iter().for_each(|lost| output.warn(&lost.to_string()));
+    for SkippedErasures { fork, documents } in skipped_erasures {
+        let named = Vec::from_iter(documents.iter().take(NAMED_MAX).map(ToString::to_string)).join(", ");
+        let more = if documents.len() > NAMED_MAX { ", …" } else { "" };
+        output.warn(&plain(&format!(
+            "timeline {fork} ran beside the original, so it counts as a practice restore, and {} of its erasures were not repeated: \
+             {named}{more}",
+            documents.len()
+        )));
+    }
+    if let Some(url) = &files.needed_store {
+        output.warn(&plain(&format!(
+            "this backup is older than release 0.5.0, so its attachments come from their store at {url}"
+        )));
+    }
+    if files.unarchived_count > 0 {
+        output.warn(&format!(
+            "the backup lacks {} attachments, which came from the store of the original: run `skerry backup verify`",
+            files.unarchived_count
+        ));
+    }
+    if files.are_borrowed {
+        output.warn("the attachments do not fit into the data folder: keep the backup until you have run `skerry attachments store URL`");
+    }
+    warn_of_lacking("the restored cluster", &files.lacking, files.lacking_count, output);
 }
 
 /// Finds the timeline and the SCN of a moment, and tells them to the operator.
@@ -463,14 +559,31 @@ fn choose(mut all: Vec<Archive>, moment: &MomentText, output: Output) -> Result<
     Ok((archive, to))
 }
 
-async fn with_progress(
-    archive: &Archive,
-    to: Option<Scn>,
-    target: (&Path, Target),
-) -> Result<Recovered, restore::Error> {
+async fn with_progress(archive: &Archive, to: Option<Scn>, job: &Job<'_>) -> Result<Restoration, restore::Error> {
     let style = ProgressStyle::with_template("{bar:30} {bytes} of {total_bytes}, {eta}").expect("it parses");
     let bar = ProgressBar::new(0).with_style(style);
-    let restored = archive.restore(to, target, (&SystemClock, &SystemRandom), |progress| {
+    let folder = UnfinishedFolder::begin(job.folder)?;
+    let store_in = |data: &Path| {
+        let url = NodeStores { system: SystemStores::default(), data: data.to_owned() }.own_folder();
+        url.ok_or_else(|| store::Error::NoFolder { path: data.to_owned() })
+    };
+    let space = FolderDisk::new(folder.path().to_owned()).space();
+    let files = FileOptions {
+        stores: Arc::new(job.stores.clone()),
+        archive: job.archive.clone(),
+        folder: store_in(folder.path())?,
+        final_folder: store_in(job.folder)?,
+        room: space.map_or(u64::MAX, |space| space.free.saturating_sub(2 * space.free_min())),
+        moved_store: job.moved_store.clone(),
+        wanted: job.files,
+    };
+    let request = Request {
+        to,
+        target: job.target.clone(),
+        files: Some(files),
+        accepts_incomplete_erasures: job.accepts_incomplete_erasures,
+    };
+    let restored = archive.restore_folder(request, folder, (&SystemClock, &SystemRandom), |progress| {
         bar.set_length(progress.total);
         bar.set_position(progress.done);
     });

@@ -22,7 +22,7 @@ pub enum StoreChange {
     Url(String),
     /// A URL that begins without files, because the present store is lost.
     Empty(String),
-    /// Whether a restored cluster may delete the files from before the restore.
+    /// Whether a restored cluster takes over the stores and backups of the original, which must no longer run.
     Resume(bool),
 }
 
@@ -42,6 +42,38 @@ pub struct StoreStatus {
     pub incomplete: u64,
     /// The files among these that wait for their deletion.
     pub unnamed: u64,
+    /// What the store does wrong, although it works.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// Missing once the store has all files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moving: Option<MoveProgress>,
+    /// Missing without an archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unarchived: Option<ArchiveLag>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct MoveProgress {
+    /// The URLs from which the store is filled.
+    pub from: Vec<String>,
+    /// The bytes that it has so far.
+    pub bytes: u64,
+    /// Whether nothing is copied until the cluster gets another store.
+    pub is_waiting: bool,
+}
+
+/// The complete files that the archive does not have yet.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ArchiveLag {
+    pub files: u64,
+    pub bytes: u64,
+    /// How long the oldest one has been waiting.
+    pub oldest_ms: u64,
+    /// Whether the archive is new. Then all files count, and only `bytes` falls.
+    pub is_first_pass: bool,
+    /// Further files that the store had lost before they were archived.
+    pub lost: u64,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -50,6 +82,12 @@ pub struct Verified {
     pub bytes: u64,
     /// One sentence for each file that cannot be read.
     pub damaged: Vec<String>,
+    /// One sentence for each file that a document names, but that has not arrived.
+    #[serde(default)]
+    pub pending: Vec<String>,
+    /// The files that the store had lost, and has got back from the archive or from a former store.
+    #[serde(default)]
+    pub repaired: u64,
     /// For the next request. Missing at the end.
     pub after: Option<String>,
 }

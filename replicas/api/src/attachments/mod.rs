@@ -17,10 +17,11 @@ pub mod local;
 pub mod routes;
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream};
+use futures::stream::{self, BoxStream, FuturesOrdered};
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
 use skerry_model::attachment::{Attachment, PART_BYTES, PartList};
@@ -28,6 +29,9 @@ use skerry_model::compat::reason::{FILE_DAMAGED, Reason};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::Address;
 use skerry_model::{ClusterId, Scn, Timeline, cbor};
+
+use crate::limits::{FILE_ROUND_PARTS_MAX, FILE_ROUND_QUICK};
+use crate::tasks::Instant;
 
 /// Takes a [`FileCall`], and responds with a result of a [`FileReply`], both in CBOR.
 pub const TRANSFERS: &str = "/v1/attachments/transfers";
@@ -86,6 +90,11 @@ pub enum LinkedCall {
     File(FileId, FileRequest),
     /// Waits for the files after a cursor. Without one, it only asks for the round.
     Feed(Option<FileCursor>),
+    /// Says why the files that go to the receiver, or come from it, are behind. `None` if they are not.
+    Lag {
+        is_incoming: bool,
+        reason: Option<String>,
+    },
 }
 
 /// A position among the complete files of a cluster.
@@ -193,6 +202,11 @@ pub fn is_damaged(problem: &Problem) -> bool {
 /// One end of the transfer of one file.
 pub trait FileEnd: Send + Sync {
     fn ask(&self, request: FileRequest) -> BoxFuture<'_, Answer<FileReply>>;
+
+    /// How many parts may be on their way to this end. A broken connection repeats them all.
+    fn parts_at_once(&self) -> usize {
+        FILE_ROUND_PARTS_MAX
+    }
 }
 
 /// Gives the target the parts that it lacks. `progress` gets the number of bytes that it has.
@@ -208,10 +222,15 @@ pub async fn copy(
     let bytes = |part: &usize| name.span(*part).len() as u64;
     let mut done = name.size().saturating_sub(missing.iter().map(bytes).sum());
     progress(done);
-    for part in &missing {
-        let content = source.ask(FileRequest::part(*part)).await?.bytes()?;
-        target.ask(FileRequest::Write(*part, content)).await?;
-        done += bytes(part);
+    let send = move |part| -> BoxFuture<'_, _> {
+        Box::pin(async move {
+            let content = source.ask(FileRequest::part(part)).await?.bytes()?;
+            target.ask(FileRequest::Write(part, content)).await.map(|_| part)
+        })
+    };
+    let mut sent = in_rounds(missing.clone(), target.parts_at_once(), send);
+    while let Some(part) = sent.try_next().await? {
+        done += bytes(&part);
         progress(done);
     }
     let is_complete = missing.is_empty() || offer().await?.missing()?.is_empty();
@@ -226,13 +245,49 @@ pub async fn list(name: &Attachment, source: &dyn FileEnd) -> Answer<PartList> {
 
 /// A range of a file, from a source that verifies its parts. It yields at least once, and ends after an error.
 pub fn read<'a>(source: impl FileEnd + 'a, range: Range<usize>) -> Parts<'a> {
-    let next = move |(source, at): (_, Option<usize>)| async move {
-        let Some(at) = at else { return Ok(None) };
-        let (part, from) = (at / PART_BYTES, at % PART_BYTES);
-        let bytes = FileEnd::ask(&source, FileRequest::Read { part, from, bytes: range.end - at }).await?.bytes()?;
-        Ok(Some((bytes, (source, Some((part + 1) * PART_BYTES).filter(|next| *next < range.end)))))
+    let source = Arc::new(source);
+    let parts = range.start / PART_BYTES..=range.end.saturating_sub(1).max(range.start) / PART_BYTES;
+    let fetch = move |part: usize| -> BoxFuture<'a, _> {
+        let source = Arc::clone(&source);
+        let at = range.start.max(part * PART_BYTES);
+        let request = FileRequest::Read { part, from: at % PART_BYTES, bytes: range.end - at };
+        Box::pin(async move { source.ask(request).await?.bytes() })
     };
-    stream::try_unfold((source, Some(range.start)), next).boxed()
+    in_rounds(parts.collect(), FILE_ROUND_PARTS_MAX, fetch)
+}
+
+/// Transfers parts in their order, and ends after an error. While rounds are quick, each has twice as many parts in flight, which
+/// hides the latency of a store. A slow line or a slow reader gets one part at a time.
+fn in_rounds<'a, T: Send + 'a>(
+    parts: Vec<usize>,
+    width_max: usize,
+    transfer: impl Fn(usize) -> BoxFuture<'a, Answer<T>> + Send + 'a,
+) -> BoxStream<'a, Answer<T>> {
+    let rounds = Rounds { rest: parts.into_iter(), in_flight: FuturesOrdered::new(), last: None, width_max };
+    let next = |(mut rounds, transfer): (Rounds<'a, T>, _)| async move {
+        rounds.begin_if_due(&transfer);
+        Ok(rounds.in_flight.try_next().await?.map(|done| (done, (rounds, transfer))))
+    };
+    stream::try_unfold((rounds, transfer), next).boxed()
+}
+
+struct Rounds<'a, T> {
+    rest: std::vec::IntoIter<usize>,
+    in_flight: FuturesOrdered<BoxFuture<'a, Answer<T>>>,
+    /// When the last round began, and how many parts it had.
+    last: Option<(Instant, usize)>,
+    width_max: usize,
+}
+
+impl<'a, T> Rounds<'a, T> {
+    fn begin_if_due(&mut self, transfer: &impl Fn(usize) -> BoxFuture<'a, Answer<T>>) {
+        if self.in_flight.is_empty() {
+            let quick = self.last.filter(|(began, _)| began.elapsed() < FILE_ROUND_QUICK);
+            let width = quick.map_or(1, |(_, width)| self.width_max.min(2 * width));
+            self.last = Some((Instant::now(), width));
+            self.in_flight.extend(self.rest.by_ref().take(width).map(transfer));
+        }
+    }
 }
 
 /// Cuts chunks of any size into the parts of a file.

@@ -36,14 +36,14 @@ use crate::wire::media;
 const FILES: &str = "/v1/collections/{collection}/documents/{key}/attachments";
 const FILE: &str = "/v1/collections/{collection}/documents/{key}/attachments/{file}";
 const BYTES: &str = "application/octet-stream";
-/// The console has the same origin, so no file may run as a page.
+/// The console has the same origin, so no file may run as a page. No cache may keep a file, because an erasure would miss it.
 const DOWNLOAD: [(HeaderName, &str); 6] = [
     (CONTENT_TYPE, BYTES),
     (header::CONTENT_DISPOSITION, "attachment"),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (header::CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'"),
     (header::ACCEPT_RANGES, "bytes"),
-    (header::CACHE_CONTROL, "private, no-cache, no-transform"),
+    (header::CACHE_CONTROL, "no-store, no-transform"),
 ];
 
 /// Files have a budget of their own, so that a slow store keeps no document waiting.

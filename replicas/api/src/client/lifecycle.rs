@@ -1,12 +1,18 @@
 //! Requests about erasure, expiry and sizes.
 
+use std::collections::BTreeSet;
+
 use axum::http::Method;
-use skerry_model::request::Address;
+use skerry_model::problem::ProblemKind;
+use skerry_model::request::{Address, Moment};
 use skerry_model::{CollectionName, DocumentKey};
 
 use super::exchange::Request;
+use super::transactions::is_unknown_route;
 use super::{CATALOG_TIMEOUT, Client, Error, collection_path, document_path, escaped};
-use crate::lifecycle::{CollectionSize, ErasedKeys, ErasureStatus, ExpiryRule, ExpiryStatus};
+use crate::lifecycle::{
+    CollectionSize, ErasedKeySet, ErasedKeys, ErasedPage, ErasureStatus, ExpiryRule, ExpiryStatus, Incarnation,
+};
 
 #[doc(hidden)]
 impl Client {
@@ -29,6 +35,33 @@ impl Client {
     pub async fn erasure_status(&self, at: Option<&Address>) -> Result<ErasureStatus, Error> {
         let query = at.map(|at| format!("?collection={}&key={}", at.collection, escaped(at.key.as_str())));
         self.send(Request::get(format!("/v1/erasures{}", query.unwrap_or_default()))).await?.json()
+    }
+
+    /// The keys whose erasures apply to a collection. `None` from an older node, and if there never was such a collection.
+    pub async fn erased_keys(
+        &self,
+        collection: &CollectionName,
+        of: Incarnation<'_>,
+    ) -> Result<Option<ErasedKeySet>, Error> {
+        let mut query = match of {
+            Incarnation::Present => String::new(),
+            Incarnation::AsOf(Moment(moment)) => format!("as_of={}", escaped(moment)),
+            Incarnation::Born(scn) => format!("born={}", escaped(scn)),
+        };
+        let mut keys = BTreeSet::new();
+        loop {
+            let page: ErasedPage =
+                match self.send(Request::get(format!("{}/erased?{query}", collection_path(collection)))).await {
+                    Err(error) if is_unknown_route(&error) => return Ok(None),
+                    Err(error) if error.problem().is_some_and(|it| it.kind == ProblemKind::CollectionNotFound) => {
+                        return Ok(None);
+                    }
+                    answer => answer?.json()?,
+                };
+            keys.extend(page.keys);
+            let Some(after) = page.after else { return Ok(Some(ErasedKeySet { born: page.born, keys })) };
+            query = format!("born={}&after={}", escaped(&page.born), escaped(&after));
+        }
     }
 
     pub async fn expiry(&self, collection: &CollectionName) -> Result<ExpiryStatus, Error> {

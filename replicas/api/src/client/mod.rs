@@ -6,6 +6,7 @@ mod attachments;
 mod bulk;
 mod carrier;
 mod changes;
+mod custody;
 mod error;
 mod events;
 mod exchange;
@@ -57,15 +58,15 @@ pub use self::replicas::ReplicaCommand;
 pub use self::transactions::OpenTransaction;
 use crate::bodies::{
     ArchiveSpec, Audit, Backup, Backups, Cluster, Collection, CollectionSpec, Collections, ConsoleTicket, Deployed,
-    Drain, DryRun, History, HotDocument, NewBackup, NewMember, NewRestorePoint, NewToken, Plugin, Plugins, Replacement,
+    Drain, DryRun, History, HotDocument, NewMember, NewRestorePoint, NewToken, Plugin, Plugins, Replacement,
     RestorePoint, RestorePoints, Rollback, RolledBack, Settle, Shard, StrandedAction, StrandedDone, StrandedEntries,
     StrandedEntry, StrandedPage, StrandedWork, SubscriptionBody, SyncStatus, TokenCreated, Tokens, Transfer,
 };
 use crate::conditions;
 use crate::issuers::HistoryWithUsers;
 use crate::limits::{
-    ARCHIVE_TIMEOUT, BACKUP_TIMEOUT, CATALOG_TIMEOUT, CONNECT_TIMEOUT, NOTICE_AFTER, RETRIES_MAX, RETRY_DELAY_MAX,
-    RETRY_DELAY_MIN, SYNC_TIMEOUT,
+    ARCHIVE_TIMEOUT, CATALOG_TIMEOUT, CONNECT_TIMEOUT, NOTICE_AFTER, RETRIES_MAX, RETRY_DELAY_MAX, RETRY_DELAY_MIN,
+    SYNC_TIMEOUT,
 };
 use crate::maintenance::{MAINTENANCE, Maintenance};
 use crate::wire::{ListedBody, PageBody, WrittenBody, media};
@@ -563,8 +564,7 @@ impl Client {
     /// # Errors
     /// [`Error`]; a problem of kind `refused` when the node cannot use the store.
     pub async fn create_backup(&self, url: String) -> Result<Backup, Error> {
-        let request = Request::new(Method::POST, "/v1/backups".to_owned()).json(&NewBackup { url });
-        self.send(request.timeout(BACKUP_TIMEOUT)).await?.json()
+        Ok(self.back_up(url).await?.backup)
     }
 
     /// Archives the cluster in a store from now on. Without a store, ends the archive.

@@ -23,8 +23,16 @@ impl Client {
     }
 
     /// Creates a collection with all its settings, and begins the restore with this id.
-    pub async fn restore_settings(&self, name: &CollectionName, settings: &Settings, id: Nonce) -> Result<(), Error> {
-        let request = Request::new(Method::PUT, format!("{}/settings?restore={id}", collection_path(name)));
+    /// It gets the erasures of its name since the SCN `born`.
+    pub async fn restore_settings(
+        &self,
+        name: &CollectionName,
+        settings: &Settings,
+        id: Nonce,
+        born: Option<&str>,
+    ) -> Result<(), Error> {
+        let born = born.map(|scn| format!("&born={}", escaped(scn))).unwrap_or_default();
+        let request = Request::new(Method::PUT, format!("{}/settings?restore={id}{born}", collection_path(name)));
         self.send(request.json(settings).timeout(CATALOG_TIMEOUT)).await.map(drop)
     }
 

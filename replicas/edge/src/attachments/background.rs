@@ -1,5 +1,6 @@
 //! Uploads own files, downloads those of eager collections, and deletes files with their documents.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::{join, join4};
@@ -12,6 +13,7 @@ use tokio::sync::broadcast::error::RecvError;
 use super::Files;
 use super::index::{Direction, Entry, is_large, of_document};
 use super::limits::{FAILURE_PAUSE, INQUIRY_EVERY, REVIEW_EVERY, REVIEW_PAUSE_MIN};
+use super::local::failed;
 use super::remote::CoreFile;
 use crate::keys::attachment::FileState;
 use crate::replica::attachments::Standing;
@@ -20,7 +22,7 @@ use crate::sync;
 impl Files {
     pub(super) async fn run(self: Arc<Self>) {
         let all = async {
-            drop(self.blobs().await);
+            drop(self.forget_vanished().await);
             // An edge without files pays nothing for them.
             drop(
                 self.index
@@ -105,12 +107,42 @@ impl Files {
                 .await
                 .map(|()| self.entry(file).is_none()),
             Err(problem) if matches!(problem.kind, ProblemKind::DocumentNotFound | ProblemKind::CollectionNotFound) => {
-                let after = self.standing(file).await?;
-                update(&|entry| entry.is_abandoned = before != Standing::Changing && after != Standing::Changing);
-                self.remove_if(file, &|entry| entry.is_needless(after, self.now())).await.map(|()| false)
+                self.give_up(file, before).await
+            }
+            // The writer has lost his right, and has discarded the change that named the file.
+            Err(problem) if problem.kind == ProblemKind::NotAllowed && before == Standing::Unnamed => {
+                self.give_up(file, before).await
             }
             Err(problem) => Err(problem),
         }
+    }
+
+    /// Stops counting a file that the core does not take as unsent, unless a change names it. `before` is its standing at the offer.
+    async fn give_up(&self, file: &FileId, before: Standing) -> Answer<bool> {
+        let after = self.standing(file).await?;
+        let is_abandoned = before != Standing::Changing && after != Standing::Changing;
+        self.index.send_modify(|index| {
+            index.files.get_mut(file).into_iter().for_each(|entry| entry.is_abandoned = is_abandoned)
+        });
+        self.remove_if(file, &|entry| entry.is_needless(after, self.now())).await.map(|()| false)
+    }
+
+    /// Forgets the files whose blobs have vanished while the edge was stopped, so that they are fetched again. An unsent file stays,
+    /// and its upload reports the damage.
+    async fn forget_vanished(&self) -> Answer<()> {
+        let mut present = BTreeSet::new();
+        present.extend(self.blobs().await?.names().await.map_err(failed)?);
+        let now = self.now();
+        let has_vanished = |entry: &Entry| {
+            entry.written.is_none() && entry.is_complete() && !entry.is_unsent(now) && !present.contains(&entry.blob)
+        };
+        let files = Vec::from_iter(
+            self.index.borrow().files.values().filter(|it| has_vanished(it)).map(|it| it.row.file.clone()),
+        );
+        for file in files {
+            self.remove_if(&file, &has_vanished).await?;
+        }
+        Ok(())
     }
 
     /// Returns `false` while the core lacks the file.

@@ -77,7 +77,7 @@ impl Drop for Loose<'_> {
     }
 }
 
-fn failed(error: io::Error) -> Problem {
+pub(super) fn failed(error: io::Error) -> Problem {
     disk_problem("the attachments of this edge", &error)
 }
 

@@ -30,6 +30,11 @@ impl FileEnd for CoreFile<'_> {
             })
         })
     }
+
+    /// The line of an edge breaks often, and documents must pass between the parts.
+    fn parts_at_once(&self) -> usize {
+        1
+    }
 }
 
 impl CoreFile<'_> {

@@ -50,7 +50,7 @@ impl Replica {
     }
 
     /// Removes each kind of copy, or schedules its removal.
-    pub(super) fn erase(&mut self, place: &DocumentId) -> Result<(), Error> {
+    pub(crate) fn erase(&mut self, place: &DocumentId) -> Result<(), Error> {
         for kind in CopyKind::ALL {
             match kind {
                 // The version of the erasure replaces the rows.
@@ -85,7 +85,7 @@ impl Replica {
             for slot in self.shards_with_stranded()?.into_iter().map(|shard| OutboxSlot { shard, position }) {
                 if let Some(row) = self.stranded_row(slot.into())?
                     && (row.refusal.kind != ERASED || !row.entry.change()?.delta.0.is_empty())
-                    && self.collection_of(&row)?.is_some()
+                    && (self.collection_of(&row)?.is_some() || self.known.by_id(place.collection).is_none())
                 {
                     found.push((slot, row));
                 }
@@ -104,6 +104,20 @@ impl Replica {
             }
         }
         Ok(places.iter().filter_map(|place| self.address_of(place)).collect())
+    }
+
+    /// The stranded changes with content whose collection is deleted. An erasure under the name of that collection covers them.
+    pub(crate) fn stranded_of_deleted(&self) -> Result<Vec<(Address, DocumentId)>, Error> {
+        let mut found = Vec::new();
+        for (place, _) in self.stranded_places.iter().filter(|(place, _)| self.known.by_id(place.collection).is_none())
+        {
+            if found.last().is_none_or(|(_, last)| last != place)
+                && let Some(collection) = self.stranded_with_content(place)?.pop().and_then(|(_, row)| row.collection)
+            {
+                found.push((Address { collection, key: place.key.clone() }, place.clone()));
+            }
+        }
+        Ok(found)
     }
 
     /// Reads all kept changes and responses, unless no document can have left.

@@ -16,6 +16,12 @@ impl Exchange {
         if !erased.is_empty() {
             self.owner.run(move |replica| erased.iter().try_for_each(|at| replica.take_erased(at))).await?;
         }
+        let mut stranded = self.owner.run(|replica| replica.stranded_of_deleted()).await?;
+        let erased = self.erased_among(&Vec::from_iter(stranded.iter().map(|(at, _)| at.clone()))).await?;
+        stranded.retain(|(at, _)| erased.contains(at));
+        if !stranded.is_empty() {
+            self.owner.run(move |replica| stranded.iter().try_for_each(|(_, place)| replica.erase(place))).await?;
+        }
         Ok(())
     }
 

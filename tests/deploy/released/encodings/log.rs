@@ -131,7 +131,7 @@ fn stored_file(state: FileState) -> StoredFile {
         document: document("1"),
         name: list.name(300).unwrap(),
         list,
-        upload: Upload { timeline: TIMELINE, began_ms: TIME_MS.unsigned_abs(), random: 77 },
+        upload: Upload { timeline: TIMELINE, began_ms: TIME_MS.unsigned_abs(), random: 77, document: None },
         objects: vec![12_345],
         state,
         floor: VersionId::ZERO,

@@ -46,12 +46,12 @@ pub(super) fn signature() -> User {
 }
 
 pub(super) fn file_store() -> FileStore {
-    FileStore {
-        url: "s3://bucket/files".to_owned(),
-        id: Nonce::from_bytes([4; 16]),
-        is_default: false,
-        owner: (TIMELINE, TIME_MS.unsigned_abs()),
-    }
+    FileStore::new(
+        "s3://bucket/files".to_owned(),
+        Nonce::from_bytes([4; 16]),
+        false,
+        (TIMELINE, TIME_MS.unsigned_abs()),
+    )
 }
 
 /// A transaction with each kind of base and of edit.

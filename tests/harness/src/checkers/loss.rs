@@ -21,11 +21,10 @@ impl Loss {
     /// Why a transaction may be torn, of which only `survivors` are left.
     pub(crate) fn excuse_for_tear(&self, survivors: impl IntoIterator<Item = impl AsRef<str>>) -> Option<Excuse> {
         match self {
-            Self::Restore => None,
             Self::Recovery(named) if survivors.into_iter().any(|it| named.contains(it.as_ref())) => {
                 Some(Excuse::TornByRecovery)
             }
-            Self::Recovery(_) => Some(Excuse::TornWithoutReport),
+            Self::Recovery(_) | Self::Restore => None,
             Self::Revert | Self::Other => Some(Excuse::LostWithCore),
         }
     }

@@ -1,12 +1,15 @@
-//! A second cluster is restored from the archive while the original runs: a copy for staging, or a practice restore. It has the
-//! store of the original, and its operator erases a job in it. The oracles of the original must not notice.
+//! A second cluster is restored from the archive while the original runs: a copy for staging, or a practice restore. Its operator
+//! erases a job in it. The oracles of the original must not notice.
+
+use std::sync::Arc;
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use skerry_api::attachments::bodies::StoreChange;
 use skerry_host::api::Services;
-use skerry_host::archive::restore::{self, Archive, Moment, Target};
+use skerry_host::archive;
+use skerry_host::archive::restore::{self, Archive, Moment, Request, Target};
 use skerry_host::links::LinkOptions;
 use skerry_host::shard::keys::erasure::ErasureScope;
 use skerry_host::shard::raft::NodeAddress;
@@ -18,6 +21,7 @@ use super::features::Feature;
 use super::lines::Lines;
 use super::machine::{Machine, Plan};
 use super::network::Wires;
+use super::store::{COPY_URL, FILES_URL, StoresOfCopy};
 use super::{TICK, World};
 use crate::checkers::jobs::JOBS;
 
@@ -62,7 +66,7 @@ impl Copies {
     }
 }
 
-/// In a copy, the operator also follows the advice of `erase status`. The manual forbids that in a practice restore.
+/// In a copy, the operator also takes over. The manual forbids that in a practice restore.
 async fn erase(services: Services, job: Address, is_drill: bool) {
     while services.lifecycle().erase(&job.collection, [job.key.clone()].into(), ErasureScope::Document).await.is_err() {
         tokio::time::sleep(TICK * 50).await;
@@ -73,6 +77,18 @@ async fn erase(services: Services, job: Address, is_drill: bool) {
 }
 
 impl World {
+    /// After a restore from the archive: a practice restore to which the original has never replied counts as a real one.
+    pub(super) fn note_unnoticed_drills(&self) {
+        let Some(company) = self.company() else { return };
+        let objects = self.store.objects();
+        for (timeline, job) in &self.drills {
+            let is_reply = |name: &str| !name.starts_with(FILES_URL) && name.contains(&format!("/replies/{timeline}/"));
+            if !objects.iter().any(|(name, content)| is_reply(name) && content.ends_with(b"true}")) {
+                company.books().ledger.job(job).is_erased_in_drill = true;
+            }
+        }
+    }
+
     /// Perhaps restores the end of the archive on a machine of its own.
     pub(super) fn perhaps_copy(&mut self) {
         let Some(company) = self.company().filter(|company| company.has(Feature::Copies)).cloned() else { return };
@@ -95,26 +111,23 @@ impl World {
         let was_fair = self.store.set_fair(true);
         let restored = self.archives().and_then(|all| {
             let (archive, to) = Archive::at(all, &Moment::End).map_err(|error: restore::Error| error.to_string())?;
-            super::restore::restore_onto(&archive, to, target, &machine.disk, &machine.clock(), &mut random)
+            let request =
+                Request { to, target, files: Some(self.file_options(COPY_URL)), accepts_incomplete_erasures: false };
+            super::restore::restore_onto(&archive, request, &machine.disk, &machine.clock(), &mut random)
                 .map_err(|error| error.to_string())
         });
         self.store.set_fair(was_fair);
         tracing::info!(is_drill, ?restored, "a copy is made");
         let Ok(restored) = restored else { return };
-        self.drills.extend(is_drill.then_some(restored.timeline));
-
         let job = company.books().lasting.choose(&mut random).expect("a company has jobs").clone();
-        {
-            let books = &mut *company.books();
-            let entry = books.ledger.job(&job);
-            entry.is_erased_in_drill |= is_drill;
-            entry.is_erased_in_copy |= !is_drill;
-        }
+        self.drills.extend(is_drill.then(|| (restored.timeline, job.clone())));
         company.touch_all(Feature::Copies);
         company.touch_all(Feature::Archive);
         // Nobody carries the requests of these lines.
         let links = LinkOptions { authority: None, dialer: Lines::new(0, 1).end_at(0) };
-        let plan = Plan { founders: vec![(NODE, address)], spares: Vec::new(), links, ..self.plan.clone() };
+        let archive =
+            archive::Options { stores: Arc::new(StoresOfCopy(self.store.clone())), ..self.plan.archive.clone() };
+        let plan = Plan { founders: vec![(NODE, address)], spares: Vec::new(), links, archive, ..self.plan.clone() };
         let wires = Wires::new(random.random(), Flaw::None);
         machine.start(&plan, &wires);
         let job = Some(Address::new(JOBS, &job).expect("it is a valid address"));

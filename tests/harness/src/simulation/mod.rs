@@ -72,6 +72,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use skerry_api::attachments::bodies::StoreChange;
 use skerry_api::documents::Documents;
 use skerry_api::memory::Memory;
 use skerry_host::api::Services;
@@ -104,7 +105,7 @@ use self::network::{Weather, Wires};
 use self::queries::QueryClients;
 pub use self::seeded::{Overrides, run_seed};
 pub use self::setup::{Archived, Setup};
-use self::store::SimulatedStore;
+use self::store::{ARCHIVE_URL, FILES_URL, SimulatedStore};
 use self::storm::Storm;
 use self::transactions::history::Ending;
 use self::transactions::{ListClients, Versions};
@@ -211,7 +212,7 @@ pub struct World {
     query_clients: QueryClients,
     copies: Copies,
     /// The timelines of practice restores.
-    drills: BTreeSet<Timeline>,
+    drills: BTreeMap<Timeline, String>,
     findings: Findings,
     /// `None` while no transactions run.
     versions: Option<Versions>,
@@ -282,7 +283,7 @@ impl World {
             list_clients: ListClients::new(!setup.seed),
             query_clients: QueryClients::new(setup.seed),
             copies: Copies::new(setup.seed),
-            drills: BTreeSet::new(),
+            drills: BTreeMap::new(),
             findings: setup.findings.clone(),
             versions: setup.transactions.then(Versions::default),
             edges: Edges::new(random.random(), setup, cores),
@@ -414,6 +415,11 @@ impl World {
                 async move { services.node.change_catalog(step).await.is_ok() }
             })?;
         }
+        if !self.edges.is_empty() || self.city.is_some() {
+            self.ask_until_done("setting the store of attachments", |services| async move {
+                services.attachments().change_store(StoreChange::Url(FILES_URL.to_owned())).await.is_ok()
+            })?;
+        }
         // Linked clusters get the articles from the first one.
         if !self.edges.is_empty() && self.city.as_ref().is_none_or(|city| city.number == 0) {
             self.stock_up()?;
@@ -423,7 +429,7 @@ impl World {
         }
         if self.is_archived {
             self.ask_until_done("beginning the archive", |services| async move {
-                services.archive.begin("a simulated store".to_owned(), None).await.is_ok()
+                services.archive.begin(ARCHIVE_URL.to_owned(), None).await.is_ok()
             })?;
         }
         Ok(())

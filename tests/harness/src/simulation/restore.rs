@@ -1,15 +1,18 @@
 //! The whole core is lost, and restored as an operator does it: from an older copy of one node's folder with `skerry
 //! recover`, or from the archive with `skerry restore`. Edges keep writing meanwhile.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, RngExt, SeedableRng};
-use skerry_host::archive::restore::{self, Archive, Databases, Moment, Target};
+use skerry_host::archive::restore::{self, Archive, Databases, FileOptions, FileUse, Moment, Request, Target};
 use skerry_host::env::executor::Inline;
 use skerry_host::lost_quorum::{Choices, Error, Recovered, StoppedNode};
 use skerry_host::node::Node;
+use skerry_host::shard::keys::{erasure, stranded};
+use skerry_model::request::Address;
 use skerry_model::{RestorePointName, Scn};
 use skerry_store::Mode;
 use skerry_store::simulated::Disk;
@@ -19,6 +22,7 @@ use super::edges::shown_by_node;
 use super::faults::FaultKind;
 use super::features::Feature;
 use super::machine::{Machine, SimulatedClock, SimulatedRandom};
+use super::store::{ARCHIVE_URL, FILES_URL};
 use super::storm::Storm;
 use crate::checkers::Shown;
 use crate::checkers::loss::Loss;
@@ -102,6 +106,9 @@ impl World {
         self.check_restored_orders(at, &loss)?;
         let node = self.machines[at].node().ok_or("the restored node does not run")?;
         let shown = shown_by_node(&node).ok_or("the restored node does not show what it holds")?;
+        if let Loss::Recovery(torn) = &loss {
+            check_listed(&node, torn)?;
+        }
         if named.is_some_and(|(_, before)| before != shown) {
             return Err("the restored cluster shows other documents than the lost one at the same moment".to_owned());
         }
@@ -248,9 +255,12 @@ impl World {
                 replay_edges: restored.replay,
                 only_admins: false,
             };
-            match restore_onto(&archive, to, target, &disk, &self.machines[at].clock(), random) {
+            let request =
+                Request { to, target, files: Some(self.file_options(FILES_URL)), accepts_incomplete_erasures: false };
+            match restore_onto(&archive, request, &disk, &self.machines[at].clock(), random) {
                 Ok(_) => {
                     self.faults.add(FaultKind::RestoreFromArchive);
+                    self.note_unnoticed_drills();
                     self.company().into_iter().for_each(|company| company.touch_all(Feature::Archive));
                     return Ok(Some((at, disk)));
                 }
@@ -261,10 +271,23 @@ impl World {
         Err(format!("the archive was not restored: {wrong}"))
     }
 
+    /// The choices for a restore whose default store has this URL.
+    pub(super) fn file_options(&self, folder: &str) -> FileOptions {
+        FileOptions {
+            stores: Arc::new(self.store.clone()),
+            archive: ARCHIVE_URL.to_owned(),
+            folder: folder.to_owned(),
+            final_folder: folder.to_owned(),
+            room: u64::MAX,
+            moved_store: None,
+            wanted: FileUse::Keep,
+        }
+    }
+
     /// The timelines in the archive, without those of practice restores. The store must have no faults.
     pub(super) fn archives(&self) -> Result<Vec<Archive>, String> {
         let mut all = block_on(Archive::all(&self.store.store(), None)).map_err(|error| error.to_string())?;
-        all.retain(|archive| !self.drills.contains(&archive.timeline()));
+        all.retain(|archive| !self.drills.contains_key(&archive.timeline()));
         Ok(all)
     }
 
@@ -295,8 +318,7 @@ impl World {
 /// Restores a moment of an archive to an empty disk.
 pub(super) fn restore_onto(
     archive: &Archive,
-    to: Option<Scn>,
-    target: Target,
+    request: Request,
     disk: &Disk,
     clock: &SimulatedClock,
     random: &mut StdRng,
@@ -308,7 +330,7 @@ pub(super) fn restore_onto(
         mode: Mode::Inline,
     };
     let random = SimulatedRandom::new(StdRng::seed_from_u64(random.next_u64()));
-    block_on(archive.restore_into(to, target, databases, (clock, &random), |_| {}))
+    Ok(block_on(archive.restore_databases(request, databases, (clock, &random), |_| {}))?.recovered)
 }
 
 /// Runs a command that takes no simulated time.
@@ -332,4 +354,27 @@ fn recover(
         folder.make_sole_member(cluster, choices, clock, random).await
     };
     block_on(recovered)
+}
+
+/// Each document of a torn transaction waits for a person, unless it is erased or its collection is gone.
+fn check_listed(node: &Node, torn: &BTreeSet<String>) -> Result<(), String> {
+    let mut listed = BTreeSet::new();
+    for shard in node.shards() {
+        let rows = shard.state.store();
+        let mut after = None;
+        while let Some(entry) = stranded::next(&rows, after).map_err(|error| error.to_string())? {
+            after = Some(entry.id());
+            listed.extend(entry.is_torn().then(|| entry.at.to_string()));
+        }
+    }
+    for name in torn.difference(&listed) {
+        let (collection, key) = name.split_once('/').ok_or("an address has a slash")?;
+        let at = Address::new(collection, key).map_err(|error| error.to_string())?;
+        let replica = &node.shard_of(&at.collection, &at.key).state;
+        let Some(id) = replica.catalog().collection(&at.collection).map(|known| known.id) else { continue };
+        if !erasure::is_erased(&replica.store(), id, &at.key).map_err(|error| error.to_string())? {
+            return Err(format!("the recovery has torn a transaction, but does not list its document {name}"));
+        }
+    }
+    Ok(())
 }

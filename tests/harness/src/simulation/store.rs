@@ -24,9 +24,19 @@ use super::faults::{Counts, FaultKind};
 /// The longest time that a slow request takes.
 const SLOW_MS_MAX: u64 = 3_000;
 
+/// The URL of the archive. Any other URL is the name of a folder beside its objects.
+pub(super) const ARCHIVE_URL: &str = "a simulated store";
+/// The store of attachments that the nodes of a world share.
+pub(super) const FILES_URL: &str = "files";
+/// The default store of attachments in a copy of the cluster.
+pub(super) const COPY_URL: &str = "copy";
+
 /// The same store for all nodes of a world. Clones share it.
 #[derive(Clone)]
 pub struct SimulatedStore(Arc<Faulty>);
+
+/// The stores as a machine beside the cluster finds them.
+pub(super) struct StoresOfCopy(pub(super) SimulatedStore);
 
 impl SimulatedStore {
     #[must_use]
@@ -68,12 +78,23 @@ impl SimulatedStore {
 }
 
 impl Stores for SimulatedStore {
-    fn open(&self, _url: &str, _is_new: bool) -> std::result::Result<Store, Error> {
-        Ok(self.store())
+    fn open(&self, url: &str, _is_new: bool) -> std::result::Result<Store, Error> {
+        let root = if url == ARCHIVE_URL { Path::default() } else { Path::from(url) };
+        Ok(Store::new(Arc::clone(&self.0) as _, root))
     }
 
     fn own_folder(&self) -> Option<String> {
-        Some("file:///attachments".to_owned())
+        Some(FILES_URL.to_owned())
+    }
+}
+
+impl Stores for StoresOfCopy {
+    fn open(&self, url: &str, is_new: bool) -> std::result::Result<Store, Error> {
+        self.0.open(url, is_new)
+    }
+
+    fn own_folder(&self) -> Option<String> {
+        Some(COPY_URL.to_owned())
     }
 }
 

@@ -17,12 +17,22 @@ pub enum Duty {
     Fade,
     /// Finishes the erasures that a link or a restore has brought, or whose request was interrupted.
     FinishErasures,
-    /// Repeats the erasures that the archive has, but a shard has lost.
+    /// Repeats the erasures that the archive or a deleted collection has, but a collection lacks.
     RepeatErasures,
     /// Rewrites this node's database files without the traces of erased content.
     Scrub,
     DeleteErasedFiles,
     DeleteUnusedFiles,
+    /// Logs the time for the retention clock.
+    KeepTime,
+    /// Copies new attachments into the archive.
+    ArchiveFiles,
+    /// Fills a new store of attachments from its sources.
+    MoveFiles,
+    /// Brings erasures to the store of attachments, the archive, and all former ones.
+    EraseInStores,
+    /// Tells other timelines with the same stores that this one runs.
+    AnswerCalls,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,6 +76,11 @@ impl Duty {
             Self::RepeatErasures => ("repeat-erasures", Unused, Refuse, Runs),
             Self::Scrub => ("scrub", Unused, Allow, Runs),
             Self::DeleteErasedFiles => ("delete-erased-files", Unused, Allow, Runs),
+            Self::KeepTime => ("keep-time", MustAgree, Allow, Runs),
+            Self::ArchiveFiles => ("archive-files", Unused, Allow, Runs),
+            Self::MoveFiles => ("move-files", Unused, Allow, Runs),
+            Self::EraseInStores => ("erase-in-stores", Unused, Allow, Runs),
+            Self::AnswerCalls => ("answer-calls", Unused, Allow, Runs),
             Self::DeleteUnusedFiles => ("delete-unused-files", MustAgree, Allow, Runs),
         };
         DutyTraits { name, clock, on_low_disk, after_restore }

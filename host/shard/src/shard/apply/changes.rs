@@ -148,9 +148,11 @@ impl<'a> ChangeInstaller<'a> {
         self.install_versions(documents, heads, first, tie)
     }
 
-    /// The mark of a transaction's versions.
-    fn transaction_tie(&self) -> Option<Tie> {
-        self.shard.catalog.links_transactions().then_some(Tie::Transaction)
+    /// The mark of a transaction's versions. A recovery needs it for those that span several shards.
+    fn transaction_tie(&self, spans_shards: bool) -> Option<Tie> {
+        let catalog = self.shard.catalog;
+        (catalog.links_transactions() || (spans_shards && catalog.format >= Format::CUSTODY))
+            .then_some(Tie::Transaction)
     }
 
     fn install_note(&mut self, note: &LinkNote) -> Result<(), Error> {
@@ -278,7 +280,7 @@ impl<'a> ChangeInstaller<'a> {
             return Ok(false);
         }
         let Some(heads) = self.check(writes, &part.reads)? else { return Ok(false) };
-        self.write(writes, &heads, self.transaction_tie())?;
+        self.write(writes, &heads, self.transaction_tie(participants.is_some()))?;
         let answer = || Answer::new(first, participants.as_ref(), outcomes.clone());
         if let Some(participants) = participants {
             let (attempt, intents) = (participants.attempt, participants.intents.clone());
@@ -304,7 +306,7 @@ impl<'a> ChangeInstaller<'a> {
         let heads =
             writes.documents.iter().map(|effect| read::stored_head(self.shard.rows, effect.collection, &effect.key));
         let heads = heads.collect::<Result<_, _>>()?;
-        self.install_versions(&writes, &heads, VersionId { scn: commit, ordinal: first }, self.transaction_tie())?;
+        self.install_versions(&writes, &heads, VersionId { scn: commit, ordinal: first }, self.transaction_tie(true))?;
         self.application.settled.extend(writes.documents.into_iter().map(|effect| (effect.collection, effect.key)));
         Ok(true)
     }

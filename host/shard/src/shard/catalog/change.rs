@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 use skerry_model::problem::Problem;
-use skerry_model::{CatalogVersion, CollectionName, PluginName};
+use skerry_model::{CatalogVersion, CollectionName, NodeId, PluginName, Scn};
 
-use super::attachments::FileStore;
+use super::attachments::{FileStore, store_has_changed};
+use super::custody::CustodyStep;
 use super::expiry::Expiry;
 use super::{Catalog, CatalogStep};
 use crate::shard::format::Format;
@@ -36,6 +37,16 @@ pub enum SettingStep {
         name: CollectionName,
         parts: Vec<CatalogChange>,
     },
+    /// A restored collection continues one that was created at this SCN, so the erasures since then apply to it.
+    InheritErasures {
+        name: CollectionName,
+        since: Scn,
+    },
+    /// The store at this URL has all files of its sources.
+    EndMove(String),
+    /// The default store is in the data folder of this node.
+    SetHolder(NodeId),
+    Custody(CustodyStep),
 }
 
 /// What a change needs before it may be logged.
@@ -79,12 +90,18 @@ impl CatalogStep {
 
 impl SettingStep {
     pub(in crate::shard) const fn traits(&self) -> ChangeTraits {
-        use Admission::Refuse;
+        use Admission::{Allow, Refuse};
         match self {
             Self::SetRule { .. } => row(Format::SELECTORS, "write rules", Refuse),
             Self::SetExpiry { .. } => row(Format::SELECTORS, "expiries", Refuse),
-            Self::SetFileStore(_) => row(Format::SELECTORS, "attachments", Refuse),
-            Self::Together { .. } => row(Format::CUSTODY, "restores of all settings", Refuse),
+            // The files may have filled the disk.
+            Self::SetFileStore(_) => row(Format::SELECTORS, "attachments", Allow),
+            Self::EndMove(_) | Self::SetHolder(_) => row(Format::CUSTODY, "moves of attachments", Allow),
+            Self::Together { .. } | Self::InheritErasures { .. } => {
+                row(Format::CUSTODY, "restores of all settings", Refuse)
+            }
+            // A node with a full disk still makes backups.
+            Self::Custody(_) => row(Format::CUSTODY, "takeovers and lists of backups", Allow),
         }
     }
 }
@@ -106,19 +123,29 @@ impl CatalogChange {
             Self::Setting(
                 SettingStep::SetRule { name, .. }
                 | SettingStep::SetExpiry { name, .. }
+                | SettingStep::InheritErasures { name, .. }
                 | SettingStep::Together { name, .. },
             ) => Some(name),
-            Self::Setting(SettingStep::SetFileStore(_)) => None,
+            Self::Setting(
+                SettingStep::SetFileStore(_)
+                | SettingStep::EndMove(_)
+                | SettingStep::SetHolder(_)
+                | SettingStep::Custody(_),
+            ) => None,
         }
     }
 
-    /// The released steps that the change consists of or contains.
-    pub fn steps(&self) -> impl Iterator<Item = &CatalogStep> {
-        let parts = match self {
-            Self::Setting(SettingStep::Together { parts, .. }) => parts.as_slice(),
+    /// The change itself, or the changes that it consists of.
+    pub(super) fn parts(&self) -> &[Self] {
+        match self {
+            Self::Setting(SettingStep::Together { parts, .. }) => parts,
             Self::Base(_) | Self::Setting(_) => std::slice::from_ref(self),
-        };
-        parts.iter().filter_map(|part| if let Self::Base(step) = part { Some(step) } else { None })
+        }
+    }
+
+    /// The released steps among the parts of the change.
+    pub fn steps(&self) -> impl Iterator<Item = &CatalogStep> {
+        self.parts().iter().filter_map(|part| if let Self::Base(step) = part { Some(step) } else { None })
     }
 
     /// The effect that takes a catalog to `version`.
@@ -151,12 +178,24 @@ impl Catalog {
     /// Why the change is refused.
     pub fn necessary(&self, change: CatalogChange) -> Result<Option<CatalogChange>, Problem> {
         let is_necessary = match &change {
+            CatalogChange::Base(step @ CatalogStep::Members(of_members)) => {
+                self.check_holder_stays(of_members)?;
+                self.check(step)?
+            }
             CatalogChange::Base(step) => self.check(step)?,
             CatalogChange::Setting(SettingStep::SetRule { name, plugin }) => self.check_rule(name, plugin.as_ref())?,
             CatalogChange::Setting(SettingStep::SetExpiry { name, expiry }) => {
                 self.check_expiry(name, expiry.as_ref())?
             }
             CatalogChange::Setting(SettingStep::SetFileStore(store)) => self.check_file_store(store)?,
+            CatalogChange::Setting(SettingStep::EndMove(url)) => {
+                !self.file_store().filter(|store| store.url == *url).ok_or_else(store_has_changed)?.sources.is_empty()
+            }
+            CatalogChange::Setting(SettingStep::SetHolder(node)) => {
+                self.file_store().is_some_and(|store| store.is_default && store.holder != Some(*node))
+            }
+            CatalogChange::Setting(SettingStep::Custody(step)) => self.check_custody_step(step),
+            CatalogChange::Setting(SettingStep::InheritErasures { .. }) => true,
             CatalogChange::Setting(SettingStep::Together { name, parts }) => return self.necessary_parts(name, parts),
         };
         Ok(is_necessary.then_some(change))
@@ -185,7 +224,12 @@ impl Catalog {
         match step {
             SettingStep::SetRule { name, plugin } => next.set_rule(name, plugin.as_ref()),
             SettingStep::SetExpiry { name, expiry } => next.set_expiry(name, expiry.as_ref()),
-            SettingStep::SetFileStore(store) => next.file_store = Some(store.clone()),
+            SettingStep::SetFileStore(store) => next.set_file_store(store),
+            SettingStep::EndMove(_) => next.file_store = self.file_store().map(FileStore::without_sources),
+            SettingStep::SetHolder(node) => next.file_store.iter_mut().for_each(|store| store.holder = Some(*node)),
+            SettingStep::Custody(step) => next.take_custody_step(step),
+            // `Lives` reads it from the row of the step.
+            SettingStep::InheritErasures { .. } => {}
             SettingStep::Together { name: _, parts } => {
                 for part in parts {
                     next = Self { version: self.version, ..next.after_change(part) };

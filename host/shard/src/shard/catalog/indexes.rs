@@ -12,6 +12,7 @@ use skerry_model::{CollectionId, CollectionName, IndexName};
 use skerry_query::Index;
 use skerry_query::limits::INDEXES_MAX;
 
+use super::expiry::ExpiryEntry;
 use super::rules::RuleEntry;
 use super::shared::Birth;
 use super::{Catalog, Collection, links};
@@ -35,7 +36,7 @@ pub struct DeclaredIndex {
     pub index: Index,
 }
 
-/// The indexes and the write rule of a collection, as one cluster tells them to another.
+/// The indexes, the write rule and the expiry of a collection, as one cluster tells them to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedIndexes {
     birth: Birth,
@@ -43,6 +44,8 @@ pub struct SharedIndexes {
     definitions: Vec<IndexDefinition>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) rule: RuleEntry,
+    #[serde(default, skip_serializing_if = "is_default")]
+    expiry: ExpiryEntry,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,14 +141,15 @@ impl Catalog {
     }
 
     pub(super) fn shared_indexes(&self) -> BTreeMap<CollectionName, SharedIndexes> {
-        let indexed = self
-            .collections
-            .iter()
-            .filter(|(name, known)| known.indexes != Indexes::default() || self.rules.contains_key(name));
-        let shared = indexed.filter_map(|(name, known)| {
-            let (birth, definitions) = (known.shared()?.birth, known.indexes.definitions().cloned().collect());
+        let shared = self.collections.iter().filter_map(|(name, known)| {
+            let birth = known.shared()?.birth;
+            let definitions = known.indexes.definitions().cloned().collect();
             let rule = self.rules.get(name).cloned().unwrap_or_default();
-            Some((name.clone(), SharedIndexes { birth, revision: known.indexes.revision, definitions, rule }))
+            let expiry = self.expiry_entry(name);
+            let has_any = !is_default(&known.indexes) || !is_default(&rule) || !is_default(&expiry);
+            has_any.then(|| {
+                (name.clone(), SharedIndexes { birth, revision: known.indexes.revision, definitions, rule, expiry })
+            })
         });
         shared.collect()
     }
@@ -159,7 +163,7 @@ impl Catalog {
             return Ok(false);
         };
         if !known.indexes.yield_to(theirs) {
-            return Ok(self.is_newer_rule(name, &theirs.rule));
+            return Ok(self.is_newer_rule(name, &theirs.rule) || self.is_newer_expiry(name, &theirs.expiry));
         }
         if !theirs.definitions.is_sorted_by(|one, next| one.name < next.name) {
             return Err(links::Error::Malformed("a list of indexes").into());
@@ -174,6 +178,9 @@ impl Catalog {
         }
         if self.is_newer_rule(name, &theirs.rule) {
             self.rules.insert(name.clone(), theirs.rule.clone());
+        }
+        if self.is_newer_expiry(name, &theirs.expiry) {
+            self.put_expiry(name, theirs.expiry.clone());
         }
     }
 

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{CollectionName, Nonce};
 
-use super::Error;
+use super::{Catalog, Error};
+use crate::shard::format::Format;
 
 /// For each such collection, the id of its latest restore.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -65,5 +66,17 @@ impl Restores {
             RestoreStep::Begin(id) => self.0.insert(name.clone(), id),
             RestoreStep::Finish(_) | RestoreStep::Abandon => self.0.remove(name),
         };
+    }
+}
+
+impl Catalog {
+    pub(super) fn take_restore_step(&mut self, name: &CollectionName, step: RestoreStep) {
+        self.restores.take(name, step);
+        if let RestoreStep::Begin(_) = step
+            && self.format >= Format::CUSTODY
+            && let Some(expiry) = self.expiries.get_mut(name)
+        {
+            expiry.is_restored = true;
+        }
     }
 }

@@ -7,7 +7,7 @@ use skerry_model::automerge_id::Inbox;
 use skerry_model::document::View;
 use skerry_model::index::IndexDefinition;
 use skerry_model::policy::Policy;
-use skerry_model::{CollectionName, Nonce, PluginName};
+use skerry_model::{CollectionName, Nonce, PluginName, Scn};
 
 use super::change::{CatalogChange, SettingStep};
 use super::expiry::Expiry;
@@ -59,11 +59,12 @@ impl CollectionOptions {
 
 impl CollectionSettings {
     /// The one change that creates a collection with these settings, and begins its restore. An existing collection must have the
-    /// same options.
+    /// same options. `origin` is the SCN at which the collection that is restored was created.
     #[must_use]
-    pub fn restoration(self, name: &CollectionName, restore: Nonce) -> CatalogChange {
+    pub fn restoration(self, name: &CollectionName, restore: Nonce, origin: Option<Scn>) -> CatalogChange {
         let Self { options, schema, indexes, rule, expiry } = self;
         let mut parts: Vec<CatalogChange> = vec![options.creation(name.clone()).into()];
+        parts.extend(origin.map(|since| SettingStep::InheritErasures { name: name.clone(), since }.into()));
         parts.push(CatalogStep::SetSchema { name: name.clone(), schema }.into());
         for index in indexes {
             parts.push(CatalogStep::Index { name: name.clone(), step: IndexStep::Create(index) }.into());
@@ -99,6 +100,7 @@ impl Catalog {
             collections,
             rules,
             expiries,
+            expiry_revisions,
             restores,
             links,
             version: _,
@@ -110,11 +112,13 @@ impl Catalog {
             migrated: _,
             last_index: _,
             file_store: _,
+            custody: _,
             names: _,
         } = self;
         restores.take(name, RestoreStep::Abandon);
         rules.remove(name);
         expiries.remove(name);
+        expiry_revisions.remove(name);
         if let Some(shared) = collections.remove(name).as_ref().and_then(Collection::shared) {
             links.ended.insert(shared.birth, End::Deleted);
         }

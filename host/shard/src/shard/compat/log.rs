@@ -16,9 +16,12 @@ use crate::shard::catalog::change::{CatalogChange, SettingStep};
 use crate::shard::format::Format;
 use crate::shard::keys::answer::ErasedViews;
 use crate::shard::keys::attachment::FileChange;
+use crate::shard::keys::clock::ClockEvent;
 use crate::shard::keys::erasure::Erasure;
+use crate::shard::keys::file_notes::FileNote;
 use crate::shard::keys::refused::ListedWork;
 use crate::shard::keys::reissued::Reissued;
+use crate::shard::keys::stranded::TornDocuments;
 use crate::shard::log_effect::{LogEffect, LogRecord, Note, RepeatableEffect};
 use crate::shard::record::{Effect, LinkNote, Record};
 
@@ -36,6 +39,9 @@ pub enum EffectAddition {
     File(Box<FileChange>),
     FileCursor(ClusterId, bool, Bytes),
     RemoveViews(Vec<ErasedViews>),
+    NoteFiles(FileNote),
+    Clock(ClockEvent),
+    ListTorn(TornDocuments),
 }
 
 impl From<RepeatableEffect> for EffectAddition {
@@ -46,6 +52,9 @@ impl From<RepeatableEffect> for EffectAddition {
             RepeatableEffect::HideHistory(erasures) => Self::HideHistory(erasures),
             RepeatableEffect::Scrubbed { node, timeline, up_to } => Self::Scrubbed(node, timeline, up_to),
             RepeatableEffect::RemoveViews(views) => Self::RemoveViews(views),
+            RepeatableEffect::NoteFiles(note) => Self::NoteFiles(note),
+            RepeatableEffect::Clock(event) => Self::Clock(event),
+            RepeatableEffect::ListTorn(torn) => Self::ListTorn(torn),
             RepeatableEffect::File(change) => Self::File(change),
             RepeatableEffect::FileCursor { cluster, is_pull, position } => Self::FileCursor(cluster, is_pull, position),
         }
@@ -63,6 +72,9 @@ impl EffectAddition {
             Self::HideHistory(erasures) => RepeatableEffect::HideHistory(erasures),
             Self::Scrubbed(node, timeline, up_to) => RepeatableEffect::Scrubbed { node, timeline, up_to },
             Self::RemoveViews(views) => RepeatableEffect::RemoveViews(views),
+            Self::NoteFiles(note) => RepeatableEffect::NoteFiles(note),
+            Self::Clock(event) => RepeatableEffect::Clock(event),
+            Self::ListTorn(torn) => RepeatableEffect::ListTorn(torn),
             Self::File(change) => RepeatableEffect::File(change),
             Self::FileCursor(cluster, is_pull, position) => RepeatableEffect::FileCursor { cluster, is_pull, position },
         })

@@ -1,6 +1,7 @@
 //! The released encodings of a shard, and the released functions that take them. This code converts, and decides nothing.
 
 pub mod log;
+mod stranded;
 
 use skerry_store::Batch;
 

@@ -2,14 +2,14 @@
 //!
 //! ```text
 //! document, name      ->  the upload, its parts, and whether it waits for deletion
-//! SCN                 ->  a file that has been complete and in use since then: the feed for linked clusters
+//! SCN                 ->  a file that has been complete and in use since then: the feed for linked clusters and the archive
 //! cluster, direction  ->  how far the files of a link are copied
 //! ```
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use skerry_model::attachment::{Attachment, PartList};
-use skerry_model::{ClusterId, Scn, Timeline, VersionId};
+use skerry_model::{ClusterId, CollectionName, DocumentKey, Nonce, Scn, Timeline, VersionId};
 use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 
 use super::{RowKind, version};
@@ -22,6 +22,21 @@ pub struct Upload {
     pub timeline: Timeline,
     pub began_ms: u64,
     pub random: u64,
+    /// Since format 17, the folder lies in that of its document. So an erasure finds it without a row.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub document: Option<DocumentHash>,
+}
+
+/// Stands for the name of a collection and a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct DocumentHash(pub Nonce);
+
+impl DocumentHash {
+    #[must_use]
+    pub fn of(collection: &CollectionName, key: &DocumentKey) -> Self {
+        let hash = blake3::hash(format!("{collection}/{key}", key = key.as_str()).as_bytes());
+        Self(Nonce::from_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes")))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,6 +97,11 @@ impl StoredFile {
 
 fn key((collection, key): &DocumentId, name: &Attachment) -> Bytes {
     [version::unsuffixed(RowKind::Attachment, *collection, key), name.to_string().into_bytes()].concat().into()
+}
+
+#[must_use]
+pub fn is_key(key: &[u8]) -> bool {
+    key.first() == Some(&(RowKind::Attachment as u8))
 }
 
 fn feed_key(scn: Scn) -> Bytes {

@@ -9,6 +9,7 @@ use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 use super::{RowKind, Unreadable};
 use crate::shard::catalog::change::{CatalogChange, SettingStep};
 use crate::shard::catalog::links::LinkStep;
+use crate::shard::catalog::lives::Lives;
 use crate::shard::catalog::shared::Birth;
 use crate::shard::catalog::{Catalog, CatalogStep, Collection};
 use crate::shard::compat::log::StoredChange;
@@ -117,6 +118,27 @@ where
         steps.push((CatalogVersion::new(version), decode_change(&row)?.1));
     }
     Ok(steps)
+}
+
+/// Takes all later steps into `lives`.
+///
+/// # Errors
+/// When a row cannot be read, or decoded.
+#[doc(hidden)]
+pub fn advance<E>(rows: &(impl OrderedStore + ?Sized), lives: &mut Lives) -> Result<(), E>
+where
+    E: From<skerry_store::Error> + From<Unreadable>,
+{
+    loop {
+        let steps = rows.scan(&steps_after(lives.version()), Limit::rows(STEPS_READ), Direction::Forward)?;
+        for (_, row) in &steps {
+            let (scn, change) = decode_change(row)?;
+            lives.take(scn, &change);
+        }
+        if steps.len() < STEPS_READ {
+            return Ok(());
+        }
+    }
 }
 
 /// The SCN at which the shard reached a format. `None` if it has not reached it yet.
@@ -283,10 +305,7 @@ where
 }
 
 const fn deletes(change: &CatalogChange) -> bool {
-    matches!(
-        change,
-        CatalogChange::Base(CatalogStep::DeleteCollection { .. } | CatalogStep::Links(LinkStep::Delete { .. }))
-    )
+    matches!(change, CatalogChange::Base(step) if step.deletes())
 }
 
 /// The first deletion of a collection after one SCN and up to another. `newest` is the shard's catalog version.

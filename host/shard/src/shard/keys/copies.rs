@@ -120,7 +120,9 @@ impl RowKind {
             | Self::RefusedWithFiles
             | Self::IndexStates
             | Self::AttachmentFeed
-            | Self::AttachmentCursor => None,
+            | Self::AttachmentCursor
+            | Self::FileNote
+            | Self::RetentionClock => None,
         }
     }
 }

@@ -57,6 +57,11 @@ pub fn of(rows: &dyn OrderedStore, collection: CollectionId, key: &DocumentKey) 
     Ok(rows.get(&floor_key(collection, key))?.map(|row| super::decode("erasure", &row)).transpose()?)
 }
 
+/// Whether a document was erased whole, also in a collection that is deleted.
+pub fn is_erased(rows: &dyn OrderedStore, collection: CollectionId, key: &DocumentKey) -> Result<bool, Error> {
+    Ok(of(rows, collection, key)?.is_some_and(|last| last.scope == ErasureScope::Document))
+}
+
 /// The first version of a document that may be shown.
 pub fn floor(rows: &dyn OrderedStore, collection: CollectionId, key: &DocumentKey) -> Result<VersionId, Error> {
     Ok(of(rows, collection, key)?.map_or(VersionId::ZERO, |erasure| erasure.version))

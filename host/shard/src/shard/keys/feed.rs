@@ -29,7 +29,7 @@ pub struct Entry {
     /// Set if all changes of the version came from a linked cluster.
     #[serde(default)]
     pub received: Option<Received>,
-    /// Only in a linked cluster, since format 15.
+    /// In a linked cluster since format 15. Since format 17 also for each transaction over several shards.
     #[serde(default)]
     pub tie: Option<Tie>,
 }

@@ -17,6 +17,8 @@ pub mod audit;
 pub mod automerge;
 pub mod catalog;
 pub mod change;
+#[doc(hidden)]
+pub mod clock;
 pub(crate) mod compact;
 pub mod conflict;
 #[doc(hidden)]
@@ -28,6 +30,8 @@ pub mod ended;
 #[doc(hidden)]
 pub mod erasure;
 pub mod feed;
+#[doc(hidden)]
+pub mod file_notes;
 pub mod fold;
 pub mod head;
 pub mod header;
@@ -67,6 +71,7 @@ pub(super) enum RowKind {
     Audit = 0x0a,
     EdgeControl = 0x0b,
     Issuers = 0x0c,
+    RetentionClock = 0x0d,
     Landmark = 0x0f,
     Head = 0x10,
     Version = 0x11,
@@ -108,6 +113,7 @@ pub(super) enum RowKind {
     Attachment = 0x70,
     AttachmentFeed = 0x71,
     AttachmentCursor = 0x72,
+    FileNote = 0x73,
 }
 
 /// Whether a row belongs to this node only. Other nodes at the same log id have another value for it, or no such row.

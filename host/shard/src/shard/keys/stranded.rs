@@ -1,4 +1,6 @@
-//! Documents with acknowledged writes that linked clusters could not merge. They wait for a person. One more row counts them.
+//! Documents with acknowledged writes that linked clusters could not merge, or that a recovery has torn. They wait for a person. One more row counts them.
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -32,6 +34,17 @@ pub enum Cause {
     CollectionDeleted,
     /// Two clusters have made the same write.
     Repeated,
+}
+
+/// The documents that a torn transaction has written, or should have written, in one shard.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TornDocuments {
+    pub documents: BTreeSet<Address>,
+    /// Describes the whole transaction.
+    pub description: String,
+    /// When it was found, in milliseconds since 1970.
+    pub time_ms: i64,
 }
 
 impl Cause {

@@ -12,6 +12,7 @@
 
 mod compat;
 mod differences;
+mod erased;
 mod past;
 mod report;
 mod target;

@@ -16,6 +16,8 @@ pub(super) enum Undone {
     Overwritten,
     /// Somebody had created the document in the other collection since the comparison.
     LeftAlone,
+    /// The document was erased since the moment of the restore.
+    Erased,
 }
 
 /// The documents that a restore changes, or would change.
@@ -31,6 +33,8 @@ pub(super) struct Report {
     overwritten: Documents,
     /// Documents that the other collection has already.
     left_alone: Documents,
+    /// Documents that stay erased.
+    erased: Documents,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -62,6 +66,7 @@ impl Report {
             Undone::AsCompared => {}
             Undone::Overwritten => self.overwritten.add(difference.key().clone()),
             Undone::LeftAlone => return self.left_alone.add(difference.key().clone()),
+            Undone::Erased => return self.erased.add(difference.key().clone()),
         }
         match difference {
             Difference::Changed { old, .. } => self.changed.add(old.key),
@@ -75,7 +80,7 @@ impl Report {
     }
 
     pub(super) fn lines(&self, name: &CollectionName, into: Option<&CollectionName>, is_preview: bool) -> Vec<String> {
-        let Self { changed, returned, deleted, overwritten, left_alone } = self;
+        let Self { changed, returned, deleted, overwritten, left_alone, erased } = self;
         let would = if is_preview { "would be " } else { "" };
         let parts = [
             (changed, format!("{would}changed back")),
@@ -83,6 +88,7 @@ impl Report {
             (deleted, format!("{would}deleted")),
             (overwritten, "of these, written meanwhile".to_owned()),
             (left_alone, format!("have another value in {}, and were left alone", into.unwrap_or(name))),
+            (erased, "stay erased".to_owned()),
         ];
         let parts = parts.into_iter().filter(|(documents, _)| documents.count > 0);
         let lines: Vec<_> = parts.map(|(documents, done)| format!("{done}: {documents}")).collect();

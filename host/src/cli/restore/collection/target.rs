@@ -14,6 +14,7 @@ use skerry_model::{CollectionName, Nonce, PluginDigest, PluginName};
 use skerry_schema::Schema;
 
 use super::differences::{Difference, Differences};
+use super::erased::Erased;
 use super::past::Past;
 use super::report::{Documents, Report};
 use super::writer::Writer;
@@ -37,6 +38,7 @@ pub(super) struct Target<'a> {
     was_open: bool,
     /// The id under which transactions are kept out.
     fence: Option<Nonce>,
+    erased: Erased,
 }
 
 /// How a collection gets its settings.
@@ -81,6 +83,7 @@ impl<'a> Target<'a> {
             missing_plugin: None,
             was_open: open.is_some(),
             fence: None,
+            erased: Erased::read(client, past, name, written).await?,
         };
         target.missing_plugin = target.check_policy(&old.options.policy).await?;
         target.check_inbox().await?;
@@ -103,8 +106,8 @@ impl<'a> Target<'a> {
         target.warn_about_settings(&old);
         target.fence = match target.setup {
             Setup::AtOnce(id) | Setup::OneByOne(id) => Some(id),
-            // A restore into another collection undoes no transaction.
-            Setup::Keep => (into.is_none() || target.was_open).then_some(id),
+            // A restore into another collection undoes no transaction. But only a fence pauses an expiry.
+            Setup::Keep => (into.is_none() || target.was_open || target.settings.expiry.is_some()).then_some(id),
         };
         Ok(target)
     }
@@ -189,6 +192,7 @@ impl<'a> Target<'a> {
         let (mut differences, mut refused, mut first) = (self.differences(true), Documents::default(), None::<Problem>);
         while let Some(difference) = differences.next().await? {
             let (old, new) = match &difference {
+                _ if self.erased.covers(&difference) => continue,
                 Difference::Changed { old, new } if !self.only_missing => (old, Some(&new.view)),
                 Difference::Missing(old) => (old, None),
                 Difference::Changed { .. } | Difference::Added(_) => continue,
@@ -239,7 +243,13 @@ impl<'a> Target<'a> {
         }
         match self.setup {
             Setup::Keep => Ok(()),
-            Setup::AtOnce(id) => Ok(self.client.restore_settings(self.written, &self.settings, id).await?),
+            Setup::AtOnce(id) if self.only_missing => {
+                Ok(self.client.restore_settings(self.written, &self.settings, id, None).await?)
+            }
+            Setup::AtOnce(id) => {
+                self.client.restore_settings(self.written, &self.settings, id, self.erased.born()).await?;
+                Ok(self.erased.repeat_foreign(self.client, self.written).await?)
+            }
             Setup::OneByOne(id) => compat::begin(self.client, self.written, &self.settings, id).await,
         }
     }
@@ -260,6 +270,7 @@ impl<'a> Target<'a> {
             policy: self.settings.options.policy.clone(),
             has_template: self.settings.options.template.is_some(),
             only_missing: self.only_missing,
+            erased: &self.erased,
             is_preview,
         };
         writer.undo_all(self.differences(!(self.is_missing && is_preview))).await
@@ -278,9 +289,7 @@ impl<'a> Target<'a> {
             compat::finish(self.client, name, &self.settings).await?;
         }
         self.end().await?;
-        // An interrupted run may have set it.
-        let is_restored = self.setup != Setup::Keep || self.was_open;
-        if let Some(rule) = self.settings.expiry.as_ref().filter(|_| is_restored) {
+        if let Some(rule) = &self.settings.expiry {
             let described = expiry::describe(rule);
             let state = match self.client.expiry(name).await {
                 Ok(ExpiryStatus { expiry: Some(_), paused: None }) => return Ok(()),

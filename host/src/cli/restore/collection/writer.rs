@@ -10,10 +10,11 @@ use skerry_api::client::Client;
 use skerry_model::CollectionName;
 use skerry_model::document::View;
 use skerry_model::policy::Policy;
-use skerry_model::problem::ProblemKind;
+use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Conditions, Consistency, ETag, Match};
 
 use super::differences::{Difference, Differences};
+use super::erased::Erased;
 use super::past::Past;
 use super::report::{Report, Undone};
 use super::{Error, has_kind};
@@ -31,6 +32,7 @@ pub(super) struct Writer<'a> {
     pub(super) has_template: bool,
     /// Whether documents that exist stay as they are.
     pub(super) only_missing: bool,
+    pub(super) erased: &'a Erased,
     pub(super) is_preview: bool,
 }
 
@@ -40,12 +42,16 @@ impl Writer<'_> {
         while let Some(difference) = differences.next().await? {
             match difference {
                 Difference::Added(_) if self.only_missing => {}
+                _ if self.erased.covers(&difference) => report.note(difference, Undone::Erased),
                 Difference::Changed { .. } if self.only_missing => report.note(difference, Undone::LeftAlone),
                 _ if self.is_preview => report.note(difference, Undone::AsCompared),
                 _ => in_flight.push(async {
                     let at = Address { collection: self.target.clone(), key: difference.key().clone() };
                     match self.undo(&at, &difference).await {
                         Ok(undone) => Ok((difference, undone)),
+                        Err(Error::Client(error)) if error.problem().is_some_and(Problem::is_erased) => {
+                            Ok((difference, Undone::Erased))
+                        }
                         Err(reason) => Err(Error::Unwritten { at, reason: Box::new(reason) }),
                     }
                 }),

@@ -8,7 +8,7 @@ use std::path::Path;
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use skerry_model::problem::ProblemKind;
-use skerry_model::request::Address;
+use skerry_model::request::{Address, ETag};
 
 use super::Error;
 use super::bulk::Run;
@@ -107,12 +107,20 @@ async fn plan(
     Ok(write.inspect(|write| run.preview(write, || past.versions[0].value.clone().unwrap_or_default())))
 }
 
+/// The tag of a version is `TIMELINE.VERSION.POLICY`. A restore changes its first part, and a new plugin its last.
+fn is_same_version(one: &ETag, other: &ETag) -> bool {
+    fn version(ETag(tag): &ETag) -> Option<&str> {
+        Some(tag.split_once('.')?.1.rsplit_once('.')?.0)
+    }
+    one == other || version(one).is_some_and(|it| version(other) == Some(it))
+}
+
 impl Past {
     /// The position of the version that a write has made. The run has begun at `began`.
     fn own(&self, entry: &Entry, began: i64) -> Option<usize> {
-        let position = |etag| self.versions.iter().position(|version| version.etag == etag);
+        let position = |etag| self.versions.iter().position(|version| is_same_version(&version.etag, etag));
         let has_result = |at: &usize| digest(self.versions[*at].value.as_ref()) == entry.digest;
-        match (entry.after.clone(), entry.before.clone()) {
+        match (&entry.after, &entry.before) {
             (Some(after), _) => position(after),
             (None, Some(before)) => position(before)?.checked_sub(1).filter(has_result),
             (None, None) => {
@@ -126,8 +134,9 @@ impl Past {
     /// `None` if the write never happened, or is undone already.
     fn revert(&self, entry: &Entry, began: i64) -> Result<Option<PlannedWrite>, &'static str> {
         let Some(own) = self.own(entry, began) else {
-            let is_before =
-                |it: &PastVersion| entry.before.as_ref().map_or(it.time < began, |before| it.etag == *before);
+            let is_before = |it: &PastVersion| {
+                entry.before.as_ref().map_or(it.time < began, |before| is_same_version(&it.etag, before))
+            };
             let sees_before = self.versions.iter().any(is_before) || (entry.before.is_none() && !self.is_partial);
             return if entry.after.is_none() && sees_before { Ok(None) } else { Err(FORGOTTEN) };
         };

@@ -10,7 +10,7 @@ use super::super::excuse::Excuse;
 use super::super::ledger::Witness;
 use super::rights::is_only_for_office;
 use super::versions::JobVersion;
-use super::{JobEntry, JobLedger, Mark, mark_text};
+use super::{JobLedger, Mark, mark_text};
 
 const NAME_PREFIX: &str = "skerry-file:";
 /// The field in which the office keeps a file for itself.
@@ -118,7 +118,7 @@ impl JobLedger {
 
     /// Why a named file may be unreadable, although its bytes were acknowledged.
     pub(crate) fn excuse_for_file(&mut self, job: &str, name: &str) -> Option<Excuse> {
-        let JobEntry { is_erased_in_copy, was_erased, .. } = *self.job(job);
+        let was_erased = self.job(job).was_erased;
         let kept = self.unnamed_files_kept;
         match self.file(job, name) {
             file if file.copied_from.is_some() => Some(Excuse::CopiedNameStaysPending),
@@ -128,7 +128,7 @@ impl JobLedger {
             file if file.is_lost => Some(Excuse::LostWithCore),
             file if file.is_dropped => Some(Excuse::WrongClockDropsFile),
             file if kept.is_some_and(|kept| file.longest_unnamed > kept) => Some(Excuse::FileOutlivedWindows),
-            _ => is_erased_in_copy.then_some(Excuse::CopyDeletesOriginalFiles),
+            _ => None,
         }
     }
 

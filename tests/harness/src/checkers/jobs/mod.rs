@@ -84,14 +84,10 @@ pub(crate) struct JobLedger {
 #[derive(Debug, Default)]
 pub(crate) struct JobEntry {
     pub(crate) erasure: Erasure,
-    /// Whether a practice restore has erased the job, so that the archive has a marker.
+    /// Whether a practice restore has erased the job, and the original was lost before it had noticed that restore.
     pub(crate) is_erased_in_drill: bool,
-    /// Whether another cluster on the same store has erased the job, and was told to delete files.
-    pub(crate) is_erased_in_copy: bool,
     /// Whether a core has listed refused work that puts the job as its author saw it. No write of the workload does that.
     pub(crate) has_empty_work: bool,
-    /// Whether only the archive knew of its erasure after a cluster was started on older folders.
-    pub(crate) is_erasure_reverted: bool,
     /// Whether some cluster has applied its erasure.
     pub(crate) was_erased: bool,
     /// Whether a request or an expiry has deleted it in some cluster.
@@ -110,8 +106,6 @@ pub(crate) enum Erasure {
         city: usize,
         /// With a marker in an archive, it outlasts a loss.
         is_marked: bool,
-        /// How often the collection had been deleted before the request.
-        collection: u32,
     },
 }
 

@@ -50,7 +50,6 @@ fn version(writer: Writer, content: Value) -> JobVersion {
         waits: false,
         is_erased: false,
         checks: Checks::InForce,
-        time_ms: 0,
         now_ms: 0,
     }
 }

@@ -49,9 +49,7 @@ pub(crate) struct JobVersion {
     pub(crate) waits: bool,
     pub(crate) is_erased: bool,
     pub(crate) checks: Checks,
-    /// By the clock of its node, in milliseconds since 1970.
-    pub(crate) time_ms: i64,
-    /// The true time.
+    /// The true time, in milliseconds since 1970.
     pub(crate) now_ms: i64,
 }
 
@@ -181,7 +179,7 @@ impl JobLedger {
         match self.job(key) {
             job if job.erasure != Erasure::None => {}
             job if job.is_erased_in_drill => {
-                self.findings.excuse(Excuse::DrillErasesInOriginal, format!("job {key}"), "nobody has erased it here");
+                self.findings.excuse(Excuse::UnnoticedDrill, format!("job {key}"), "nobody has erased it here");
             }
             _ => self.findings.fail(format!("job {key} was erased without a request")),
         }
@@ -193,15 +191,11 @@ impl JobLedger {
             let is_due = |now_ms| ends.is_some_and(|ends| ends.as_millisecond() <= now_ms);
             let subject = format!("job {key} at {}", version.now_ms);
             if !is_due(version.now_ms + AHEAD_MS_MAX) {
-                if is_due(version.time_ms) {
-                    let ahead_ms = version.time_ms - version.now_ms;
-                    self.findings.excuse(Excuse::WrongClockExpires, &subject, format!("{ahead_ms} ms ahead: {change}"));
-                } else if self.is_linked && self.job(key).was_deleted {
+                if self.is_linked && self.job(key).was_deleted {
                     // The delete has got its permission in the cluster that it comes from.
                     return;
-                } else {
-                    self.findings.fail(format!("a job was deleted before its time, and without a request: {change}"));
                 }
+                self.findings.fail(format!("a job was deleted before its time, and without a request: {change}"));
             }
             if history.waits && !history.newest[UNSURE].is_null() && !self.job(key).was_deleted {
                 self.findings.excuse(Excuse::ExpiryEndsQuestion, subject, change);

@@ -203,7 +203,7 @@ impl JobLedger {
         match write.torn {
             Some(excuse) if found <= 1 => self.findings.excuse(excuse, self.name(mark), evidence),
             _ if found == 1 && self.jobs[&write.intent.job].is_erased_in_drill => {
-                self.findings.excuse(Excuse::DrillErasesInOriginal, self.name(mark), evidence);
+                self.findings.excuse(Excuse::UnnoticedDrill, self.name(mark), evidence);
             }
             _ if found == 0 && write.has_come_with_base => {
                 self.findings.excuse(Excuse::DetourWritesItsBase, self.name(mark), evidence);
@@ -236,7 +236,7 @@ impl JobLedger {
         };
         let job = &self.jobs[&write.intent.job];
         let (excuse, evidence) = if job.is_erased_in_drill {
-            (Excuse::DrillErasesInOriginal, "a practice restore has erased its job".to_owned())
+            (Excuse::UnnoticedDrill, "a practice restore has erased its job".to_owned())
         } else if is_overtaken {
             (Excuse::DeletedWithCollection, "its collection was deleted before it had a version".to_owned())
         } else if write.is_lost {

@@ -194,7 +194,9 @@ async fn list(services: &Services) -> Result<Vec<Listing>, Problem> {
         let page = services.links.stranded(after, LISTED_AT_ONCE).await?;
         let Some((last, _)) = page.last() else { return Ok(all) };
         after = Some(*last);
-        let listings = page.into_iter().map(|(_, stranded)| listing(stranded));
+        // The check of torn transactions judges what a recovery has listed.
+        let listings =
+            page.into_iter().filter(|(_, stranded)| !stranded.is_torn()).map(|(_, stranded)| listing(stranded));
         all.extend(listings.inspect(|listing| tracing::info!(?listing, "a document is listed")));
     }
 }

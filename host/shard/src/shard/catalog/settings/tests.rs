@@ -62,7 +62,7 @@ fn cluster(number: u8) -> Catalog {
 
 /// The change with which the second cluster takes the collection of the first one.
 fn following() -> CatalogChange {
-    let home = after(&cluster(1), every_setting().restoration(&orders(), RESTORE));
+    let home = after(&cluster(1), every_setting().restoration(&orders(), RESTORE, None));
     let steps = cluster(2).steps_to_follow(home.for_clusters()).into_iter().map(CatalogStep::Links);
     let parts = steps.filter(|step| step.collection().is_some()).map(CatalogChange::from).collect();
     SettingStep::Together { name: orders(), parts }.into()
@@ -73,25 +73,25 @@ fn one_step_restores_every_setting_and_pauses_the_expiry() {
     let before = cluster(1);
     let mut settings = every_setting();
     settings.expiry.as_mut().unwrap().is_restored = false;
-    let restored = after(&before, settings.clone().restoration(&orders(), RESTORE));
+    let restored = after(&before, settings.clone().restoration(&orders(), RESTORE, None));
     assert_eq!(restored.version, before.version.next());
     assert_eq!(u64::from(restored.collection(&orders()).unwrap().id.get()), restored.version.get());
     assert_eq!(restored.settings(&orders()), Some(every_setting()));
     assert_eq!(restored.active_expiry(&orders(), TIMELINE), None);
     assert_eq!(restored.restores.open().get(&orders()), Some(&RESTORE));
-    assert_eq!(restored.necessary(settings.restoration(&orders(), RESTORE)), Ok(None));
+    assert_eq!(restored.necessary(settings.restoration(&orders(), RESTORE, None)), Ok(None));
 }
 
 #[test]
 fn one_refused_part_refuses_the_whole_step() {
     let settings = CollectionSettings { rule: Some("unknown".parse().unwrap()), ..every_setting() };
-    let refused = cluster(1).necessary(settings.restoration(&orders(), RESTORE)).unwrap_err();
+    let refused = cluster(1).necessary(settings.restoration(&orders(), RESTORE, None)).unwrap_err();
     assert!(refused.detail.contains("no plugin unknown"), "{refused}");
 }
 
 #[test]
 fn a_collection_that_is_created_again_inherits_no_setting() {
-    let restored = after(&cluster(1), every_setting().restoration(&orders(), RESTORE));
+    let restored = after(&cluster(1), every_setting().restoration(&orders(), RESTORE, None));
     let deleted = after(&restored, CatalogStep::DeleteCollection { name: orders() }.into());
     let options = every_setting().options;
     let created = after(&deleted, options.clone().creation(orders()).into());

@@ -6,18 +6,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use skerry_api::client;
 use skerry_api::lifecycle::{Holder, RemainingCopy};
-use skerry_model::problem::ProblemKind;
 use skerry_store::simulated::Disk;
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore, Row, StateDb as _};
 
 use super::super::super::{HEAL_US_MAX, World};
 use super::company::{Company, JOBS, OPERATOR, address};
-use super::desk::{Desk, has_kind};
+use super::desk::Desk;
 use super::watch::content;
-use crate::checkers::excuse::Excuse;
-use crate::checkers::jobs::files::FileEntry;
 use crate::checkers::jobs::{Erasure, marker, marks_in};
 use crate::shows_text;
+use crate::simulation::store::{COPY_URL, FILES_URL};
 
 /// How long an edge may take to delete its files after it has got an erasure.
 const DELETION_TIME: Duration = Duration::from_secs(2);
@@ -34,22 +32,13 @@ impl World {
         let mut erased = Vec::new();
         let jobs = Vec::from_iter(company.books().ledger.jobs().map(|(key, job)| (key.clone(), job.erasure)));
         for (key, erasure) in jobs {
-            let Erasure::Acknowledged { collection, .. } = erasure else { continue };
-            let Some(shown) =
+            let Erasure::Acknowledged { .. } = erasure else { continue };
+            if let Some(shown) =
                 self.leaders().map(|node| content(&node, &address(JOBS, &key))).find(|job| !job.is_null())
-            else {
-                erased.push(key);
-                continue;
-            };
-            let books = &mut *company.books();
-            let excuse = if books.collection_deletions != collection {
-                Excuse::DeletedCollectionDropsErasure
-            } else if books.ledger.job(&key).is_erasure_reverted {
-                Excuse::OlderFoldersDropErasure
-            } else {
+            {
                 return Err(format!("the erased job {key} is {shown}"));
-            };
-            company.findings.excuse(excuse, format!("job {key}"), format!("it is {shown}"));
+            }
+            erased.push(key);
         }
         if erased.is_empty() {
             return company.findings.check();
@@ -76,42 +65,34 @@ impl World {
                 continue;
             }
             let is_of_job = |(row, value): &Row| has_marker(row, key) || has_marker(value, key);
-            for (row, value) in rows(disk).into_iter().filter(is_of_job) {
+            if let Some((row, value)) = rows(disk).into_iter().find(is_of_job) {
                 let subject = format!("the row {:02x} of {name} with job {key}", row[0]);
-                let excuse = if company.books().ledger.is_of_deleted_collection(key, &marks_in(&value)) {
-                    Excuse::ErasureMissesDeletedCollection
-                } else {
-                    let content = format!("{row:?}: {:.CONTENT_CHARS_MAX$}", format!("{value:?}"));
-                    let wrong = format!("erased content is in {subject}, but the status has {named:?}; {content}");
-                    return company.findings.fail(wrong);
-                };
-                company.findings.excuse(excuse, subject, "`erase status` does not name the holder");
+                let content = format!("{row:?}: {:.CONTENT_CHARS_MAX$}", format!("{value:?}"));
+                company
+                    .findings
+                    .fail(format!("erased content is in {subject}, but the status has {named:?}; {content}"));
             }
         }
     }
 
+    /// A copy of the cluster is out of reach.
     fn search_store(&self, company: &Company, key: &str, named: &[RemainingCopy]) {
-        for (name, bytes) in self.store.objects().into_iter().filter(|(_, bytes)| has_marker(bytes, key)) {
-            let kind = if bytes[1..].starts_with(b"file ") { Holder::Store } else { Holder::Archive };
-            if named.iter().any(|copy| copy.kind == kind) {
-                continue;
-            }
-            let books = &mut *company.books();
-            let mark = *marks_in(&bytes).first().expect("each file has a mark");
-            let is_before_loss = books.ledger.has_met_loss(mark);
-            let is_broken = |((job, _), file): (&(String, String), &FileEntry)| {
-                job == key && file.witness.is_none() && marks_in(&file.content).first() == Some(&mark)
+        let has_job = |(name, bytes): &(String, Bytes)| !name.starts_with(COPY_URL) && has_marker(bytes, key);
+        for (name, bytes) in self.store.objects().into_iter().filter(has_job) {
+            let kind = if name.starts_with(FILES_URL) { Holder::Store } else { Holder::Archive };
+            // The archive keeps its rows until it is pruned, but not its files.
+            let is_file = bytes[1..].starts_with(b"file ");
+            let covers = |reason: &str| {
+                kind == Holder::Store
+                    || !is_file
+                    || ["attachments", "cannot be read"].iter().any(|it| reason.contains(it))
             };
-            let excuse = if kind == Holder::Store && (is_before_loss || books.ledger.files.iter().any(is_broken)) {
-                Excuse::ErasureMissesUnknownObject
-            } else if books.ledger.is_of_deleted_collection(key, &[mark]) {
-                Excuse::ErasureMissesDeletedCollection
-            } else {
-                return company
+            if !named.iter().any(|copy| copy.kind == kind && covers(&copy.reason)) {
+                let marks = marks_in(&bytes);
+                company
                     .findings
-                    .fail(format!("job {key} is erased, but {name} has {mark}; the status has {named:?}"));
-            };
-            company.findings.excuse(excuse, name, format!("it has a file of the erased job {key}"));
+                    .fail(format!("job {key} is erased, but {name} has {marks:?}; the status has {named:?}"));
+            }
         }
     }
 }
@@ -120,12 +101,7 @@ async fn status(desk: &Desk, erased: &[String]) -> Result<Named, client::Error> 
     let client = desk.client(OPERATOR);
     let mut named = Named::new();
     for key in erased {
-        let status = match client.erasure_status(Some(&address(JOBS, key))).await {
-            // The erasure is of a collection that was deleted since.
-            Err(error) if has_kind(&error, ProblemKind::DocumentNotFound) => client.erasure_status(None).await,
-            status => status,
-        };
-        named.insert(key.clone(), status?.copies);
+        named.insert(key.clone(), client.erasure_status(Some(&address(JOBS, key))).await?.copies);
     }
     Ok(named)
 }

@@ -172,8 +172,7 @@ impl Desk {
         for _ in 0..ATTEMPTS {
             if client.erase(&at.collection, vec![at.key.clone()], false).await.is_ok() && !self.has_met_loss() {
                 let is_marked = backups.archive.is_some();
-                self.company.books().ledger.job(key).erasure =
-                    Erasure::Acknowledged { city: self.city, is_marked, collection: deletions };
+                self.company.books().ledger.job(key).erasure = Erasure::Acknowledged { city: self.city, is_marked };
                 self.company.touch(key, Feature::Erasure);
                 self.confirm_erasure(client, key, deletions).await;
                 break;

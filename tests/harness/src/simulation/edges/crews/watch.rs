@@ -177,7 +177,6 @@ fn describe(
         waits: version.conflict_count().waits(),
         is_erased: head.is_erased(),
         checks,
-        time_ms: version.time_ms,
         now_ms: company.books().now_ms,
     }
 }
@@ -282,7 +281,6 @@ impl World {
             let eraser = self.cities().filter(|it| it.number() == city).flat_map(|it| &it.machines);
             let has_marker = is_marked && eraser.filter_map(Machine::node).any(has_archive);
             let is_at_node = nodes.iter().any(|node| head(node, at).is_some_and(|(_, head)| head.is_erased()));
-            job.is_erasure_reverted |= matches!(loss, Loss::Revert) && !is_at_node;
             if losers.contains(&Witness::Cluster(city)) && !has_marker && !is_at_node {
                 job.erasure = Erasure::Requested;
                 company.findings.excuse(

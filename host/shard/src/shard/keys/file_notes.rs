@@ -1,0 +1,91 @@
+//! The rows in which the background work on files says how far it is, so that every node can report it.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use skerry_model::{ClusterId, Scn};
+use skerry_store::{Batch, OrderedStore};
+
+use super::RowKind;
+use crate::shard::read::Error;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FileNote {
+    Archived(ArchivedFiles),
+    Moved(MovedFiles),
+    /// Why the files of a link are behind in one direction. `None` if they are not.
+    LinkLag {
+        cluster: ClusterId,
+        is_incoming: bool,
+        reason: Option<String>,
+    },
+    /// Whether the store has uploads of format 16 that no row names. No erasure can find them.
+    Unattributed(bool),
+}
+
+/// How far the files of a shard are copied into the archive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArchivedFiles {
+    /// The note holds while the log is archived since this index. Another archive or timeline has another one.
+    pub since: u64,
+    /// Each file that was complete at this SCN is copied or lost. `None` during the first pass.
+    pub up_to: Option<Scn>,
+    /// The bytes that the last pass over all files has handled.
+    pub bytes: u64,
+    /// The files in use that could not be copied, because the store has lost them.
+    pub lost: u64,
+    /// The last report of damaged copies that a pass has acted on, in milliseconds since 1970.
+    pub repaired_ms: Option<u64>,
+}
+
+/// How far the files of all shards are copied into a new store. Shard 0 has this note.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MovedFiles {
+    pub url: String,
+    pub bytes: u64,
+}
+
+const ARCHIVED: u8 = 0;
+const MOVED: u8 = 1;
+const LINK_LAG: u8 = 2;
+const UNATTRIBUTED: u8 = 3;
+
+fn key(subject: &[u8]) -> Bytes {
+    [&[RowKind::FileNote as u8][..], subject].concat().into()
+}
+
+fn link_key(cluster: ClusterId, is_incoming: bool) -> Bytes {
+    key(&[&[LINK_LAG, is_incoming.into()][..], cluster.as_bytes()].concat())
+}
+
+fn read<T: serde::de::DeserializeOwned>(rows: &dyn OrderedStore, key: &[u8]) -> Result<Option<T>, Error> {
+    Ok(rows.get(key)?.map(|row| super::decode("note about files", &row)).transpose()?)
+}
+
+/// `None` if the present archive has no note.
+pub fn archived(rows: &dyn OrderedStore) -> Result<Option<ArchivedFiles>, Error> {
+    let since = super::archived::read::<Error>(rows)?.map(|log| log.since);
+    Ok(read(rows, &key(&[ARCHIVED]))?.filter(|files: &ArchivedFiles| Some(files.since) == since))
+}
+
+pub fn moved(rows: &dyn OrderedStore) -> Result<Option<MovedFiles>, Error> {
+    read(rows, &key(&[MOVED]))
+}
+
+pub fn link_lag(rows: &dyn OrderedStore, cluster: ClusterId, is_incoming: bool) -> Result<Option<String>, Error> {
+    Ok(read::<Option<String>>(rows, &link_key(cluster, is_incoming))?.flatten())
+}
+
+pub fn has_unattributed(rows: &dyn OrderedStore) -> Result<bool, Error> {
+    Ok(read(rows, &key(&[UNATTRIBUTED]))?.unwrap_or(false))
+}
+
+pub(crate) fn write(batch: &mut Batch, note: &FileNote) {
+    match note {
+        FileNote::Archived(files) => batch.put(key(&[ARCHIVED]), super::encode(files)),
+        FileNote::Moved(files) => batch.put(key(&[MOVED]), super::encode(files)),
+        FileNote::LinkLag { cluster, is_incoming, reason } => {
+            batch.put(link_key(*cluster, *is_incoming), super::encode(reason));
+        }
+        FileNote::Unattributed(has_some) => batch.put(key(&[UNATTRIBUTED]), super::encode(has_some)),
+    }
+}

@@ -1,0 +1,146 @@
+//! A copy or a practice restore harms nothing of the original.
+
+use std::collections::BTreeMap;
+
+use skerry_tests::processes::{Process, page};
+
+use super::*;
+use crate::restore::restored;
+
+/// All files below a folder, with their contents.
+fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    match folder.read_dir() {
+        Ok(all) => all.flatten().flat_map(|entry| contents(&entry.path())).collect(),
+        Err(_) => BTreeMap::from([(folder.to_owned(), std::fs::read(folder).unwrap_or_default())]),
+    }
+}
+
+struct Original {
+    cluster: Cluster,
+    archive: String,
+    single: String,
+    store: String,
+    samples: [Sample; 2],
+}
+
+impl Original {
+    /// It has two orders with files, two base backups in its archive, and a single backup.
+    fn start() -> Self {
+        let (cluster, core) = single_node(&SHORT);
+        let [archive, single, store] =
+            ["outside/archive", "outside/single", "outside/files"].map(|name| place(&cluster, name).0);
+        let samples = [100, 200].map(|size| Sample::new(cluster.folder(), size));
+        cluster.cli(&["attachments", "store", &store]).unwrap();
+        samples[0].attach(&core, "0");
+        cluster.cli(&["backup", "archive", &archive]).unwrap();
+        samples[1].attach(&core, "1");
+        cluster.cli(&["backup", "create", "--to", &single]).unwrap();
+        cluster.cli(&["backup", "create", "--to", &archive]).unwrap();
+        Self { cluster, archive, single, store, samples }
+    }
+
+    /// A restore looks for a running cluster only at the URL that it gets.
+    fn restore_beside(&self, options: &[&str]) -> (Process, String, Cluster) {
+        let mut other = Cluster::start(BINARIES, 1, 1);
+        other.kill(0);
+        let (node, url) = restored(&other, &self.archive, "end", options);
+        (node, url, other)
+    }
+
+    fn outside(&self) -> BTreeMap<PathBuf, Vec<u8>> {
+        let mut objects = contents(&self.cluster.folder().join("outside"));
+        objects.retain(|path, _| path.components().all(|part| part.as_os_str() != "timelines"));
+        objects
+    }
+
+    #[track_caller]
+    fn check_unharmed(&mut self, before: &BTreeMap<PathBuf, Vec<u8>>) {
+        let after = self.outside();
+        let harmed = Vec::from_iter(
+            before.iter().filter(|(path, content)| after.get(*path) != Some(content)).map(|(path, _)| path),
+        );
+        assert_eq!(harmed, [] as [&PathBuf; 0]);
+        self.cluster.kill(0);
+        self.cluster.start_node(0);
+        self.cluster.ready();
+        // This job repeats the erasures that the archive has.
+        let has_run = || page(&format!("{}/metrics", self.cluster.url(0))).unwrap();
+        until("the job", || {
+            has_run()
+                .contains(r#"skerry_maintenance_last_success_timestamp_seconds{name="repeat-erasures"} 1"#)
+                .then_some(())
+        });
+        for (key, sample) in self.samples.iter().enumerate() {
+            assert_eq!(sample.status(&self.cluster.url(0), &format!("orders/{key}")), 200);
+        }
+    }
+}
+
+/// Runs every command that deletes anything. Returns what the takeover has said.
+fn destroy_everything(url: &str, original: &Original) -> (bool, String) {
+    let cli = |arguments: &[&str]| said(url, arguments);
+    assert!(cli(&["erase", "orders", "0", "--yes"]).0);
+    assert!(cli(&["attachments", "store", &original.store]).0);
+    let takeover = cli(&["attachments", "resume"]);
+    assert!(cli(&["collection", "delete", "orders", "--yes"]).0);
+    assert!(cli(&["erase", "orders", "1", "--yes"]).0);
+    cli(&["backup", "prune", "--keep", "0s"]);
+    takeover
+}
+
+#[test]
+fn nothing_in_a_copy_touches_the_original() {
+    let mut original = Original::start();
+    let before = original.outside();
+    let (_node, copy, _folder) = original.restore_beside(&["--copy"]);
+    assert!(destroy_everything(&copy, &original).0);
+    until("the copy's own files to go", || {
+        said(&copy, &["erase", "status"]).1.lines().all(|it| !it.contains("attachments:")).then_some(())
+    });
+    original.check_unharmed(&before);
+}
+
+#[test]
+fn a_practice_restore_erases_nothing_in_the_original_or_in_its_later_restores() {
+    let mut original = Original::start();
+    let before = original.outside();
+    let (mut node, drill, _folder) = original.restore_beside(&[]);
+    let (has_taken_over, refusal) = destroy_everything(&drill, &original);
+    assert!(!has_taken_over && refusal.contains("is running"), "{refusal}");
+    node.kill();
+    original.check_unharmed(&before);
+
+    let cluster = &original.cluster;
+    let timeline = http(&format!("{}/v1/cluster", cluster.url(0)), "GET", None).unwrap().1["timeline"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    for (source, name) in [(&original.archive, "from-archive"), (&original.single, "from-single")] {
+        let data = cluster.folder().join(name).display().to_string();
+        let restore = ["restore", "--from", source, "--timeline", &timeline, "--at", "end", "--copy", "--data", &data];
+        let (is_done, said) = said(&cluster.url(0), &restore);
+        assert!(is_done && said.contains("practice restore") == (name == "from-archive"), "{said}");
+        assert!(original.samples.iter().all(|sample| sample.copies_in(Path::new(&data)).len() == 1));
+    }
+}
+
+#[test]
+fn a_recovered_cluster_serves_at_once_and_deletes_after_its_takeover() {
+    let mut original = Original::start();
+    original.cluster.kill(0);
+    let (_node, url, _folder) = original.restore_beside(&[]);
+    let outside = original.cluster.folder().join("outside");
+    assert_eq!(original.samples[0].status(&url, "orders/0"), 200);
+    assert!(said(&url, &["erase", "orders", "0", "--yes"]).0);
+    assert!(said(&url, &["erase", "status"]).1.contains("attachments resume"));
+    assert_eq!(original.samples[0].copies_in(&outside).len(), 3);
+    assert!(said(&url, &["attachments", "resume"]).0);
+    original.samples[0].leaves_folder(&outside);
+
+    original.cluster.start_node(0);
+    original.cluster.ready();
+    until("the warning", || original.cluster.cli(&["status"]).unwrap().contains("has taken over").then_some(()));
+    original.cluster.cli(&["erase", "orders", "1", "--yes"]).unwrap();
+    assert!(original.cluster.cli(&["erase", "status"]).unwrap().contains("attachments resume"));
+    assert_eq!(original.samples[1].status(&url, "orders/1"), 200);
+}

@@ -117,3 +117,28 @@ fn a_clock_that_is_a_year_ahead_expires_nothing_until_it_is_confirmed_with_faket
     guarded.operator(&["cluster", "confirm-clock"]).unwrap();
     until("the order to expire", || guarded.operator(&["get", "items", "order"]).err());
 }
+
+#[test]
+#[ignore = "needs faketime"]
+fn after_a_corrected_clock_a_restore_refuses_times_and_takes_etags_with_faketime() {
+    let mut guarded = Guarded::start();
+    let archive = format!("file://{}/archive", guarded.cluster.folder().display());
+    guarded.operator(&["backup", "archive", &archive]).unwrap();
+    set_clock(&mut guarded, "+365d");
+    guarded.restart(|| ());
+    guarded.operator(&["put", "items", "ahead", "{}"]).unwrap();
+    guarded.cluster.set_binaries(BINARIES);
+    guarded.restart(|| ());
+    guarded.operator(&["put", "items", "good", "{}"]).unwrap();
+    let mistake = guarded.operator(&["put", "items", "good", r#"{"wrong": true}"#, "--json"]).unwrap();
+    guarded.operator(&["restore-point", "create", "end"]).unwrap();
+
+    let by_time = ["restore", "--collection", "items", "--at", "0s ago"];
+    for source in [&[][..], &["--from", &archive]] {
+        let refusal = guarded.operator(&[&by_time[..], source].concat()).unwrap_err();
+        assert!(refusal.contains("a clock was ahead"), "{refusal}");
+    }
+    let etag = serde_json::from_str::<serde_json::Value>(&mistake).unwrap()["etag"].as_str().unwrap().to_owned();
+    guarded.operator(&["restore", "--collection", "items", "--before", &etag]).unwrap();
+    assert_eq!(guarded.operator(&["get", "items", "good"]).unwrap().trim_end(), "{}");
+}

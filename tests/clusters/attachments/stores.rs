@@ -36,6 +36,25 @@ fn another_url_of_the_store_is_no_former_store() {
 }
 
 #[test]
+fn a_slash_makes_no_second_place_of_backups() {
+    let (cluster, _) = single_node(&[]);
+    let (backups, _) = place(&cluster, "backups");
+    for url in [&backups, &format!("{backups}/")] {
+        cluster.cli(&["backup", "create", "--to", url]).unwrap();
+    }
+    assert_eq!(cluster.cli(&["backup", "places"]).unwrap().matches(&backups).count(), 1);
+}
+
+#[test]
+fn the_status_reports_a_store_that_is_gone() {
+    let (cluster, _) = single_node(&[]);
+    let (store, folder) = place(&cluster, "files");
+    cluster.cli(&["attachments", "store", &store]).unwrap();
+    std::fs::remove_dir_all(folder).unwrap();
+    until("the warning", || cluster.cli(&["status"]).unwrap().contains("attachments cannot be read").then_some(()));
+}
+
+#[test]
 fn the_node_with_the_default_store_leaves_only_after_its_files() {
     let (mut cluster, core) = single_node(&[]);
     let sample = Sample::new(cluster.folder(), 100);

@@ -127,6 +127,7 @@ fn a_practice_restore_erases_nothing_in_the_original_or_in_its_later_restores() 
 #[test]
 fn a_recovered_cluster_serves_at_once_and_deletes_after_its_takeover() {
     let mut original = Original::start();
+    original.cluster.cli(&["restore-point", "create", "old"]).unwrap();
     original.cluster.kill(0);
     let (_node, url, _folder) = original.restore_beside(&[]);
     let outside = original.cluster.folder().join("outside");
@@ -134,7 +135,10 @@ fn a_recovered_cluster_serves_at_once_and_deletes_after_its_takeover() {
     assert!(said(&url, &["erase", "orders", "0", "--yes"]).0);
     assert!(said(&url, &["erase", "status"]).1.contains("attachments resume"));
     assert_eq!(original.samples[0].copies_in(&outside).len(), 3);
+    let delete_point = || said(&url, &["restore-point", "delete", "old"]).0;
+    assert!(!delete_point());
     assert!(said(&url, &["attachments", "resume"]).0);
+    assert!(delete_point());
     original.samples[0].leaves_folder(&outside);
 
     original.cluster.start_node(0);

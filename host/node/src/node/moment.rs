@@ -13,7 +13,10 @@ use super::Node;
 use super::refused::Refused;
 use super::shard::Shard;
 use crate::consensus::network::message::{Lane, Request, Response};
+use crate::evaluate::storage_problem;
 use crate::node::limits::{CUT_PAUSE, READ_TIMEOUT};
+use crate::shard::keys::clock::{is_ahead, misdated};
+use crate::shard::keys::feed;
 use crate::shard::record::Effect;
 
 impl Node {
@@ -24,12 +27,33 @@ impl Node {
     pub fn newest_at(&self, moment: &Moment) -> Result<VersionId, Problem> {
         let version = self.version_of(moment, "as_of", "an SCN, an ETag or now")?;
         let now = self.clock().now_ms();
-        if version.scn.millis() > now {
+        let reached = self.shards().iter().map(|shard| shard.state.progress().scn).max().unwrap_or(Scn::ZERO);
+        let is_time = moment.0.trim_matches('"').parse::<jiff::Timestamp>().is_ok();
+        if is_time
+            && version.scn.millis() <= now
+            && is_ahead(reached, now)
+            && !self.has_written_in_time(version, now)?
+        {
+            return Err(Problem::new(ProblemKind::PastHorizon, misdated(version.scn, reached)));
+        }
+        // After a wrong clock, the SCNs of real versions lie in the future.
+        if version.scn.millis() > now && (is_time || version.scn > reached) {
             let now = jiff::Timestamp::from_millisecond(i64::try_from(now).unwrap_or(i64::MAX)).unwrap_or_default();
             let detail = format!("as_of {} lies in the future: it is {now:.0}", moment.0);
             return Err(Problem::new(ProblemKind::Malformed, detail));
         }
         Ok(version)
+    }
+
+    /// Whether a write after this version has an SCN that is not ahead. Then all earlier writes have the SCNs of their times.
+    fn has_written_in_time(&self, after: VersionId, now_ms: u64) -> Result<bool, Problem> {
+        for shard in self.shards() {
+            let next = feed::first_after(&shard.state.store(), after).map_err(|error| storage_problem(&error))?;
+            if next.is_some_and(|next| !is_ahead(next.scn, now_ms)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The last version up to a moment that the `parameter` of a request names. `others` are the forms that the parameter

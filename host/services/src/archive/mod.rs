@@ -92,6 +92,7 @@ use crate::evaluate::storage_problem;
 use crate::node::refused::Refused;
 use crate::node::{Node, Shard};
 use crate::shard::catalog::CatalogStep;
+use crate::shard::catalog::custody::Standing;
 use crate::shard::keys::archived::{self, ArchivedLog};
 use crate::shard::read;
 use log::ShardArchive;
@@ -413,14 +414,21 @@ impl ArchiveService {
         Ok(point)
     }
 
-    /// Deletes a restore point. Returns whether there was one.
+    /// Deletes a restore point. Returns whether there was one. After a takeover, it may be one of an earlier timeline.
     pub async fn delete_restore_point(&self, name: &RestorePointName) -> Result<bool, Problem> {
         let store = self.store().await?;
-        let is_known = restore_points(&store, self.line()).await?.iter().any(|point| point.name == *name);
-        if is_known {
-            store.delete(&format!("{}/{name}", self.line().points())).await.map_err(Error::from)?;
+        let catalog = self.0.node.catalog_shard().state.catalog();
+        let own = self.line();
+        let is_owner = self.standing() == Standing::Owner;
+        let ancestors = catalog.custody().ancestors.iter().rev().filter(|it| is_owner && it.cluster == own.cluster);
+        let lines = Vec::from_iter([own].into_iter().chain(ancestors.map(|it| Line { timeline: it.timeline, ..own })));
+        for line in lines {
+            if restore_points(&store, line).await?.iter().any(|point| point.name == *name) {
+                store.delete(&format!("{}/{name}", line.points())).await.map_err(Error::from)?;
+                return Ok(true);
+            }
         }
-        Ok(is_known)
+        Ok(false)
     }
 
     /// Checks that a base backup and the segments after it lead to this SCN.

@@ -51,6 +51,7 @@ use crate::consensus::snapshot::{self, Generations};
 use crate::consensus::state_machine::{self, Parts, ShardState, StateMachine};
 use crate::env::executor::{Executor, Threads};
 use crate::lost_quorum::{self, Choices, Inheritance, Recovered, StoppedNode};
+use crate::shard::keys::clock::{is_ahead, misdated};
 use crate::shard::keys::header;
 use crate::shard::live::LiveDocuments;
 use crate::shard::raft::{Command, Entry, LogId, NodeAddress};
@@ -304,6 +305,16 @@ impl Archive {
             Err(route::Error::TooLate { last } | route::Error::Gap { last, .. }) => Some(last),
             _ => None,
         }
+    }
+
+    /// Says why the SCN of a time does not separate the earlier writes from the later ones. `None` if it does.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn misdating(&self, asked: Scn, now_ms: u64) -> Option<String> {
+        let last = self.last().filter(|last| is_ahead(*last, now_ms))?;
+        let has_later_in_time =
+            self.logs.iter().flatten().any(|segment| segment.scn >= asked && !is_ahead(segment.scn, now_ms));
+        (!has_later_in_time).then(|| misdated(asked, last))
     }
 
     /// Finds the timeline that the cluster was on at a moment, and the SCN of the moment; `None` for the end.

@@ -28,6 +28,7 @@ use super::limits::{CALL_POLL, CALL_WAIT, POLLED_BACKUPS_MAX};
 use super::store::{self, Store};
 use crate::node::maintenance::{Duty, Job, Step};
 use crate::node::refused::Refused;
+use crate::shard::catalog::attachments::FileStore;
 use crate::shard::catalog::change::SettingStep;
 use crate::shard::catalog::custody::{CustodyStep, Place, Standing};
 use crate::shard::format::Format;
@@ -141,8 +142,8 @@ struct Heard {
 impl Job for Answering {
     fn step(&mut self) -> BoxFuture<'_, Result<Step, Refused>> {
         Box::pin(async move {
-            let mut step = Step::Done;
-            // The jobs that need a store report when it fails.
+            let mut step = self.look_at_store().await;
+            // The archive reports its own failures, and single backups may be unplugged.
             for folder in self.service.polled_folders().await.into_iter().flatten() {
                 if let Ok(Some(successor)) = self.answer(&folder).await {
                     step = Step::Waits(format!(
@@ -158,6 +159,18 @@ impl Job for Answering {
 }
 
 impl Answering {
+    /// No other job would notice soon that a shared store of attachments is gone.
+    async fn look_at_store(&self) -> Step {
+        let catalog = self.service.0.node.catalog_shard().state.catalog();
+        let is_shared =
+            |store: &&FileStore| !store.is_default && !store.is_foreign && catalog.format >= Format::CUSTODY;
+        let Some(store) = catalog.file_store().filter(is_shared) else { return Step::Done };
+        let checked = async { self.service.file_store(store).await?.check().await };
+        checked
+            .await
+            .map_or_else(|problem| Step::Waits(format!("attachments cannot be read: {problem}")), |()| Step::Done)
+    }
+
     async fn answer(&mut self, folder: &FileFolder) -> Answer<Option<Timeline>> {
         let id = (folder.url().to_owned(), folder.is_store());
         let bell = folder.checked(folder.notes().read(BELL).await)?;

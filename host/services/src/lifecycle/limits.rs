@@ -26,3 +26,5 @@ pub(super) const FADING_PAUSE_MAX: Duration = Duration::from_secs(6 * 60 * 60);
 pub(super) const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Documents of deleted collections that one record erases.
 pub(super) const ERASED_AT_ONCE: usize = 256;
+/// How long the status of erasures waits for one store or backup.
+pub(super) const PLACE_STATUS_TIMEOUT: Duration = Duration::from_secs(8);

@@ -1,12 +1,15 @@
 //! Says which stores and backups may still have erased content.
 
 use futures::{StreamExt as _, stream};
+use skerry_api::attachments::unavailable;
 use skerry_api::lifecycle::{Holder, RemainingCopy};
 use skerry_model::Scn;
 use skerry_model::problem::Problem;
 use skerry_model::request::Address;
+use tokio::time::timeout;
 
 use super::LifecycleService;
+use super::limits::PLACE_STATUS_TIMEOUT;
 use super::status::utc;
 use crate::archive::erasures::Marker;
 use crate::archive::files::FileFolder;
@@ -28,6 +31,12 @@ fn unreachable(problem: &Problem) -> String {
     format!("it cannot be read, so run `skerry backup forget` if it no longer exists: {problem}")
 }
 
+/// A store that hangs must not keep the status from naming the other places.
+async fn in_time<T>(judged: impl Future<Output = Result<T, Problem>>) -> Result<T, Problem> {
+    let late = || unavailable(format!("it has not answered within {} seconds", PLACE_STATUS_TIMEOUT.as_secs()));
+    timeout(PLACE_STATUS_TIMEOUT, judged).await.unwrap_or_else(|_| Err(late()))
+}
+
 impl LifecycleService {
     /// The archive, former archives and single backups. From `clean_since` on, new backups lack the content.
     pub(super) async fn in_backups(
@@ -37,7 +46,9 @@ impl LifecycleService {
     ) -> Result<Vec<RemainingCopy>, Problem> {
         let catalog = self.node.catalog_shard().state.catalog();
         let custody = catalog.custody();
-        let is_other = |place: &&Place| matches!(place, Place::Backups(url) if catalog.archive.as_ref() != Some(url));
+        let is_other = |place: &&Place| {
+            matches!(place, Place::Backups(_)) && !catalog.archive.as_ref().is_some_and(|url| place.is_at(url))
+        };
         let places = catalog
             .archive
             .clone()
@@ -53,7 +64,7 @@ impl LifecycleService {
             let failed = |problem| {
                 Some(if is_archive { format!("it cannot be read: {problem}") } else { unreachable(&problem) })
             };
-            judged
+            in_time(judged)
                 .await
                 .unwrap_or_else(failed)
                 .map(|reason| RemainingCopy::new(Holder::Archive, place.url().to_owned(), &reason))
@@ -140,16 +151,16 @@ impl LifecycleService {
     ) -> Result<Vec<RemainingCopy>, Problem> {
         let catalog = self.node.catalog_shard().state.catalog();
         let Some(store) = catalog.file_store() else { return Ok(Vec::new()) };
-        let reason = self
-            .reason_in_store(store, asked, listed)
+        let reason = in_time(self.reason_in_store(store, asked, listed))
             .await
             .unwrap_or_else(|problem| Some(format!("it cannot be read: {problem}")));
         let mut copies =
             Vec::from_iter(reason.map(|reason| RemainingCopy::new(Holder::Store, store.url.clone(), &reason)));
         for place in catalog.custody().places.iter().filter(|place| matches!(place, Place::FormerStore(_))) {
             let judged = async { self.reason_in_former(&self.archive.open_place(place).await?, listed).await };
-            let reason =
-                judged.await.map_or_else(|problem| Some(unreachable(&problem)), |reason| reason.map(str::to_owned));
+            let reason = in_time(judged)
+                .await
+                .map_or_else(|problem| Some(unreachable(&problem)), |reason| reason.map(str::to_owned));
             copies.extend(reason.map(|reason| RemainingCopy::new(Holder::Store, place.url().to_owned(), &reason)));
         }
         Ok(copies)
@@ -184,7 +195,9 @@ impl LifecycleService {
                 break;
             }
         }
-        reasons.extend(probe.is_versioned.then(|| VERSIONED.to_owned()));
+        // A bucket keeps its old versions after its versioning was suspended.
+        let is_versioned = probe.is_versioned || folder.is_versioned().await?;
+        reasons.extend(is_versioned.then(|| VERSIONED.to_owned()));
         Ok((!reasons.is_empty()).then(|| reasons.join("; ")))
     }
 

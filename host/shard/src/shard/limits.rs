@@ -106,3 +106,8 @@ pub const CLOCK_GAP_TRUSTED: Duration = Duration::from_secs(3 * 24 * 60 * 60);
 /// A longer gap up to this length counts once the cluster has run for [`CLOCK_GAP_PROBATION`].
 pub(super) const CLOCK_GAP_UNATTENDED_MAX: Duration = Duration::from_secs(60 * 24 * 60 * 60);
 pub(super) const CLOCK_GAP_PROBATION: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The writers whom the row of an attachment remembers as its suppliers.
+pub(crate) const FILE_SUPPLIERS_MAX: usize = 8;
+/// While the last SCN is further ahead of the clock than this, a recent time names no moment.
+pub(crate) const SCN_AHEAD_TOLERATED: Duration = Duration::from_secs(60);

@@ -134,6 +134,8 @@ pub(super) enum Error {
     Restore(Box<restore::Error>),
     #[error(transparent)]
     Moment(#[from] moment::Error),
+    #[error("{0}")]
+    Misdated(String),
     #[error("{0:?} is not the ETag of a version: see skerry history --json, or name an SCN with --at")]
     ETag(String),
     #[error("the cluster is running: restore a copy with --copy, or stop all its nodes first")]
@@ -549,6 +551,11 @@ fn choose(mut all: Vec<Archive>, moment: &MomentText, output: Output) -> Result<
     }
     let timelines = all.len();
     let (archive, to) = Archive::at(all, &in_archive(moment))?;
+    if let (MomentText::Time(_), Some(asked)) = (moment, to)
+        && let Some(reason) = archive.misdating(asked, SystemClock.now_ms())
+    {
+        return Err(Error::Misdated(reason));
+    }
     if timelines > 1 {
         let timeline = archive.timeline();
         output.note(&format!("using timeline {timeline}, one of {timelines}: --timeline chooses another"));

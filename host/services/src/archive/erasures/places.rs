@@ -202,7 +202,7 @@ impl ArchiveService {
     /// Takes the backups and former stores at a URL off the list of the places that erasures must reach.
     #[doc(hidden)]
     pub async fn forget_place(&self, url: String) -> Result<(), Problem> {
-        if self.places().await?.iter().all(|place| place.url() != url) {
+        if self.places().await?.iter().all(|place| !place.is_at(&url)) {
             let detail =
                 format!("the cluster knows no backup and no former store at {url}: see `skerry backup places`");
             return Err(Problem::new(ProblemKind::Refused, detail));

@@ -71,6 +71,12 @@ impl Place {
         let (Self::Backups(url) | Self::FormerStore(FileStore { url, .. })) = self;
         url
     }
+
+    /// A slash at the end of a URL makes no difference.
+    #[must_use]
+    pub fn is_at(&self, url: &str) -> bool {
+        self.url().trim_end_matches('/') == url.trim_end_matches('/')
+    }
 }
 
 impl Custody {
@@ -86,7 +92,11 @@ impl Custody {
     }
 
     pub(super) fn add(&mut self, place: Place) {
-        if self.places.contains(&place) {
+        let is_same = |known: &Place| match (known, &place) {
+            (Place::Backups(_), Place::Backups(url)) => known.is_at(url),
+            (Place::FormerStore(_), _) | (_, Place::FormerStore(_)) => *known == place,
+        };
+        if self.places.iter().any(is_same) {
             return;
         }
         self.places.push(place);
@@ -135,7 +145,7 @@ impl Catalog {
                 }
             }
             CustodyStep::AddBackups(url) => custody.add(Place::Backups(url.clone())),
-            CustodyStep::Forget(url) => custody.places.retain(|place| place.url() != url),
+            CustodyStep::Forget(url) => custody.places.retain(|place| !place.is_at(url)),
         }
     }
 

@@ -16,10 +16,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use skerry_model::Scn;
 use skerry_store::{Batch, OrderedStore};
 
 use super::RowKind;
-use crate::shard::limits::{CLOCK_GAP_PROBATION, CLOCK_GAP_TRUSTED, CLOCK_GAP_UNATTENDED_MAX};
+use crate::shard::limits::{CLOCK_GAP_PROBATION, CLOCK_GAP_TRUSTED, CLOCK_GAP_UNATTENDED_MAX, SCN_AHEAD_TOLERATED};
 use crate::shard::read::Error;
 
 /// All values are in milliseconds.
@@ -119,6 +120,22 @@ impl RetentionClock {
             Self { gap_ms, probation_ms: 0, ..self }
         }
     }
+}
+
+/// Whether a wrong clock has given out this SCN. SCNs never go back, so all later ones are ahead too, until the time catches up.
+#[must_use]
+pub fn is_ahead(scn: Scn, now_ms: u64) -> bool {
+    Duration::from_millis(scn.millis().saturating_sub(now_ms)) > SCN_AHEAD_TOLERATED
+}
+
+/// Says why a time does not name a moment. `asked` is the SCN of that time, and `last` the newest one.
+#[must_use]
+pub fn misdated(asked: Scn, last: Scn) -> String {
+    let days = (last.millis() - asked.millis()).div_ceil(24 * 60 * 60 * 1_000);
+    format!(
+        "a clock was ahead by up to {days} days, and the writes since then are not ordered by their time: name a restore point, or an SCN \
+         or an ETag from `skerry history`. If the time is earlier than that wrong clock, name its SCN {asked}"
+    )
 }
 
 fn is_short(ms: u64) -> bool {

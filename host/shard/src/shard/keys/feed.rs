@@ -92,6 +92,16 @@ pub fn after(version: VersionId) -> KeyRange {
     KeyRange::prefix(kind).behind(key(version), skerry_store::Direction::Forward)
 }
 
+/// The version of the first entry after this one.
+#[doc(hidden)]
+pub fn first_after(
+    rows: &dyn OrderedStore,
+    version: VersionId,
+) -> Result<Option<VersionId>, crate::shard::read::Error> {
+    let first = rows.scan(&after(version), skerry_store::Limit::rows(1), skerry_store::Direction::Forward)?;
+    Ok(first.first().map(|(key, _)| decode_key(key)).transpose()?)
+}
+
 /// All entries.
 #[must_use]
 pub fn all() -> KeyRange {

@@ -82,6 +82,8 @@ fn a_follower_with_a_grant_sees_an_acknowledged_file() {
             state: FileState::InUse,
             floor: VersionId::ZERO,
             revision: Scn::ZERO,
+            suppliers: Vec::new(),
+            last_named: None,
         };
         services.node.log(shard, RepeatableEffect::File(Box::new(FileChange::Put(file.clone())))).await.unwrap();
         file

@@ -25,6 +25,7 @@ use skerry_model::transaction::{Action, Committed, Transaction};
 use skerry_model::{CollectionName, document};
 
 use crate::access::Principal;
+use crate::attachments::routes::{FileService, MaybeFiles};
 use crate::bodies::Settle;
 use crate::dispatch::DocumentHandler;
 use crate::documents::{DocumentReader, Documents};
@@ -75,29 +76,43 @@ pub struct DocumentRoutes {
 impl DocumentRoutes {
     /// The routes of a server without transactions.
     pub fn new(documents: impl Documents) -> Self {
-        routes(documents, MaybeTransactions::None, MaybeClusters(None), MaybeSelected(None))
+        routes(documents, MaybeTransactions::None, MaybeClusters(None), MaybeSelected(None), MaybeFiles(None))
     }
 
     /// The routes of an edge.
     pub fn of_edge(edge: impl Documents + EdgeTransactions + Clone) -> Self {
-        routes(edge.clone(), MaybeTransactions::Edge(Arc::new(edge)), MaybeClusters(None), MaybeSelected(None))
+        routes(
+            edge.clone(),
+            MaybeTransactions::Edge(Arc::new(edge)),
+            MaybeClusters(None),
+            MaybeSelected(None),
+            MaybeFiles(None),
+        )
     }
 
     /// The routes of a core node.
     pub fn of_core(documents: impl Documents, transactions: impl Transactions, clusters: impl LinkedClusters) -> Self {
-        Self::of_core_with(documents, transactions, clusters, None)
+        Self::of_core_with(documents, transactions, clusters, None, None)
     }
 
-    /// The routes of a core node. Without `selected`, they refuse senders whose rights have selectors.
+    /// The routes of a core node. Without `selected`, they refuse senders whose rights have selectors. Without `files`, a
+    /// copied name gets no file.
     #[doc(hidden)]
     pub fn of_core_with(
         documents: impl Documents,
         transactions: impl Transactions,
         clusters: impl LinkedClusters,
         selected: Option<Arc<dyn SelectedDocuments>>,
+        files: Option<Arc<dyn FileService>>,
     ) -> Self {
         let transactions = MaybeTransactions::Core(Arc::new(transactions));
-        routes(documents, transactions, MaybeClusters(Some(Arc::new(clusters))), MaybeSelected(selected))
+        routes(
+            documents,
+            transactions,
+            MaybeClusters(Some(Arc::new(clusters))),
+            MaybeSelected(selected),
+            MaybeFiles(files),
+        )
     }
 
     /// Adds the routes that run queries and list indexes.
@@ -124,6 +139,7 @@ struct Served<D> {
     transactions: MaybeTransactions,
     clusters: MaybeClusters,
     selected: MaybeSelected,
+    files: MaybeFiles,
 }
 
 fn routes<D: Documents>(
@@ -131,12 +147,14 @@ fn routes<D: Documents>(
     transactions: MaybeTransactions,
     clusters: MaybeClusters,
     selected: MaybeSelected,
+    files: MaybeFiles,
 ) -> DocumentRoutes {
     let served = Arc::new(Served {
         documents,
         transactions: transactions.clone(),
         clusters: clusters.clone(),
         selected: selected.clone(),
+        files: files.clone(),
     });
     let write = write_document::<D>;
     let router = Router::new()
@@ -145,7 +163,7 @@ fn routes<D: Documents>(
         .route(CONFLICTS, get(conflicts::<D>).post(settle::<D>))
         .route(OPERATIONS, post(write))
         .with_state(Arc::clone(&served))
-        .merge(transactions::routes::routes(transactions, clusters));
+        .merge(transactions::routes::routes(transactions, clusters, files));
     DocumentRoutes { router, transactions: served.transactions.clone(), selected, handler: served, queries: None }
 }
 
@@ -243,7 +261,7 @@ const VERSION: [(&str, &str); 6] = [
 /// `GET` for [`DOCUMENT`] alone, for a server that lets another one answer all other requests.
 pub fn document_read<R: DocumentReader>(reader: R) -> MethodRouter {
     let (transactions, clusters, selected) = (MaybeTransactions::None, MaybeClusters(None), MaybeSelected(None));
-    let served = Served { documents: reader, transactions, clusters, selected };
+    let served = Served { documents: reader, transactions, clusters, selected, files: MaybeFiles(None) };
     get(get_document::<R>).with_state(Arc::new(served))
 }
 
@@ -457,6 +475,7 @@ async fn write<D: Documents>(
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
     let waiter = clusters.prepare(parameters.wait, [&at]).await?;
+    served.files.claim(sender.as_deref(), &at, &request.write).await?;
     let Marked { result, is_repeated } = match (parameters.transaction, key?) {
         (None, None) if let Some(id) = restore => {
             let authority = known(sender)?.authority_in_restore(id);
@@ -525,6 +544,7 @@ async fn settle<D: Documents>(
     let open = served.conflicts(&sender, at.clone(), Consistency::Linearizable).await?;
     let request = settle.into_write(open.into(), &conditions)?;
     let waiter = served.clusters.prepare(wait, [&at]).await?;
+    served.files.claim(sender.as_deref(), &at, &request.write).await?;
     let written = match served.transactions.waiting_edge(wait)? {
         Some(edge) => write_through(edge, at, request).await?,
         None => served.write(sender.as_deref(), at, request).await?,

@@ -61,6 +61,7 @@ pub(crate) struct Owner {
 struct Shared {
     executor: Executor,
     counts: watch::Sender<Counts>,
+    claims: watch::Sender<u64>,
     verdicts: watch::Sender<u64>,
     changes: broadcast::Sender<Address>,
     commits: watch::Sender<u64>,
@@ -81,6 +82,7 @@ impl Owner {
         let shared = Arc::new(Shared {
             executor: Executor::new(runs),
             counts: watch::Sender::new(replica.counts()),
+            claims: watch::Sender::default(),
             changes: broadcast::Sender::new(limits::CHANGES_MAX),
             verdicts: watch::Sender::default(),
             commits: watch::Sender::new(replica.commits()),
@@ -174,6 +176,11 @@ impl Owner {
     /// Notified after each commit that may have brought a verdict.
     pub(crate) fn verdicts(&self) -> watch::Receiver<u64> {
         self.shared.verdicts.subscribe()
+    }
+
+    /// Notified after each commit that has a new claim to a file.
+    pub(crate) fn claims(&self) -> watch::Receiver<u64> {
+        self.shared.claims.subscribe()
     }
 
     /// The documents that change from now on.
@@ -308,6 +315,8 @@ fn publish(replica: &mut Replica, shared: &Shared) {
     shared.verdicts.send_if_modified(|published| std::mem::replace(published, ended) != ended);
     let commits = replica.commits();
     shared.commits.send_if_modified(|published| std::mem::replace(published, commits) != commits);
+    let claims = replica.claims_made();
+    shared.claims.send_if_modified(|published| std::mem::replace(published, claims) != claims);
     let counts = replica.counts();
     shared.counts.send_if_modified(|published| {
         let changed = *published != counts;

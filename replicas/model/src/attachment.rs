@@ -9,7 +9,9 @@ use std::str::FromStr;
 use blake3::hazmat::{HasherExt as _, Mode, merge_subtrees_non_root, merge_subtrees_root};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
+use crate::engine::Write;
 use crate::problem::{Problem, ProblemKind};
 
 /// The largest file.
@@ -73,6 +75,29 @@ impl Attachment {
         Self::named_in(json).any(|named| named == *self)
     }
 
+    /// All names in the strings and the keys of a value.
+    #[must_use]
+    pub fn named_in_value(value: &Value) -> Vec<Self> {
+        let mut names = Vec::new();
+        collect_names(value, &mut names);
+        names
+    }
+
+    /// All names that a write contains.
+    #[must_use]
+    pub fn named_in_write(write: &Write) -> Vec<Self> {
+        let mut names = Vec::new();
+        match write {
+            Write::Put(fields) => collect_names_in_fields(fields, &mut names),
+            Write::Patch(value) | Write::Operation(value) => collect_names(value, &mut names),
+            Write::Settle(settlement) => {
+                names.extend(Self::named_in(&serde_json::to_vec(settlement).expect("a settlement is JSON")));
+            }
+            Write::Delete | Write::Merge { .. } => {}
+        }
+        names
+    }
+
     #[must_use]
     pub const fn whole(&self) -> Range<usize> {
         0..self.bytes
@@ -89,6 +114,29 @@ impl Attachment {
     pub fn span(&self, part: usize) -> Range<usize> {
         let start = part.saturating_mul(PART_BYTES).min(self.bytes);
         start..self.bytes.min(start + PART_BYTES)
+    }
+}
+
+fn collect_names(value: &Value, names: &mut Vec<Attachment>) {
+    match value {
+        Value::String(text) => collect_names_in_text(text, names),
+        Value::Array(items) => items.iter().for_each(|item| collect_names(item, names)),
+        Value::Object(fields) => collect_names_in_fields(fields, names),
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
+fn collect_names_in_fields(fields: &Map<String, Value>, names: &mut Vec<Attachment>) {
+    for (key, value) in fields {
+        collect_names_in_text(key, names);
+        collect_names(value, names);
+    }
+}
+
+/// Each write passes here, and few texts have a name. A search for the prefix costs more to set up than one for its colon.
+fn collect_names_in_text(text: &str, names: &mut Vec<Attachment>) {
+    if text.len() > 2 * DIGEST_BYTES && memchr::memchr(b':', text.as_bytes()).is_some() {
+        names.extend(Attachment::named_in(text.as_bytes()));
     }
 }
 

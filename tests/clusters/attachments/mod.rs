@@ -1,6 +1,7 @@
 //! Attachments with real processes: here from the command line and over HTTP, and within rights.
 
 mod backups;
+mod copies;
 mod lifetime;
 mod stores;
 mod timelines;
@@ -208,7 +209,7 @@ fn rights_follow_the_document_and_its_refused_work() {
     operator(&["put", "orders", "2", &json!({ "team": "south", "photo": present.name }).to_string()]);
     assert_eq!(
         [statuses(&old, "orders/1"), statuses(&present, "orders/1"), statuses(&present, "orders/2")],
-        [[200, 404], [200, 404], [404, 409]]
+        [[200, 404], [200, 404], [404, 200]]
     );
     assert_eq!(
         send(|it| it

@@ -192,8 +192,8 @@ impl Core {
             (loaded.expect("simulated storage works").0, changes)
         };
         let documents = changes.into_iter().map(load).collect();
-        let judged =
-            judge_documents_within(&context, push, &Authority::operator(), documents).expect("the resolver runs");
+        let judged = judge_documents_within(&*shard.rows, &context, push, &Authority::operator(), documents)
+            .expect("the resolver runs");
         let evaluated = match evaluate_push(&context, known.as_ref(), push, end, vec![refused, judged]) {
             Err(0) => return Ok(completed(&*shard.rows, Pushed::EpochEnded { published: None })),
             evaluated => evaluated?,

@@ -186,8 +186,14 @@ pub(crate) fn dispatcher(
     let administration =
         administration.merge(replicas::enrolment(services.clone())).merge(audit::routes(tokens.clone()));
     let queries = Arc::new(queries);
-    let of_documents = DocumentRoutes::of_core_with(documents.clone(), transactions, links, Some(queries.clone()))
-        .with_queries(queries.clone());
+    let of_documents = DocumentRoutes::of_core_with(
+        documents.clone(),
+        transactions,
+        links,
+        Some(queries.clone()),
+        Some(Arc::new(services.attachments())),
+    )
+    .with_queries(queries.clone());
     let frames = Frames::default();
     let router = Router::new()
         .merge(of_documents.router())

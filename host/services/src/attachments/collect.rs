@@ -17,10 +17,11 @@ use skerry_model::{DocumentKey, Scn, VersionId};
 use skerry_store::{Direction, KeyRange};
 
 use super::limits::{COLLECTION_PAUSE_MAX, COLLECTIONS_PER_LISTING, POLL, UPLOAD_TIME_MAX};
-use super::naming::{FileUser, NEWEST, was_named};
+use super::naming::{last_naming, was_named};
 use super::{AttachmentService, files_in, read_rows};
 use crate::archive::files::{FileFolder, UploadAt};
 use crate::archive::limits::FILES_STEP;
+use crate::evaluate::attachments::NEWEST;
 use crate::evaluate::storage_problem;
 use crate::node::Shard;
 use crate::node::maintenance::{Duty, Job, Step};
@@ -180,7 +181,7 @@ impl AttachmentService {
         let StoredFile { document: ref id, name, .. } = file;
         let head = head_of(shard, &file).await?;
         let is_named = pass.named_in_copies.contains(&(id.1.clone(), name))
-            || self.is_in_document(shard, FileUser::Core, id, name).await?;
+            || self.is_in_document(shard, &Scope::Core, id, name).await?;
         let shared = shared_address(shard, id);
         let needless_before = if shared.is_some() { pass.shared_needless_before } else { pass.needless_before };
         let from_now = FileState::Unnamed { since: self.node.next_scn(shard), head };
@@ -198,7 +199,7 @@ impl AttachmentService {
                     from_now
                 } else if since >= needless_before {
                     FileState::Unnamed { since, head }
-                } else if self.is_named(shard, FileUser::Core, id, name).await? {
+                } else if self.is_named(shard, &Scope::Core, id, name).await? {
                     // Work was listed during the pass.
                     FileState::InUse
                 } else {
@@ -207,8 +208,19 @@ impl AttachmentService {
             }
             FileState::InUse | FileState::Deleting => from_now,
         };
-        if state != file.state {
-            self.change(shard, FileChange::Put(StoredFile { state, ..file })).await?;
+        let mut reviewed = StoredFile { state, ..file.clone() };
+        let mut is_unlisted = false;
+        if shard.state.catalog().format >= Format::CUSTODY {
+            if state == from_now
+                && let Some(last) = last_naming(shard, id, name).await?
+            {
+                reviewed.last_named = last.version.seen;
+            }
+            let file = file.clone();
+            is_unlisted = read_rows(shard, move |rows| attachment::is_unlisted(rows, &file)).await?;
+        }
+        if reviewed != file || is_unlisted {
+            self.change(shard, FileChange::Put(reviewed)).await?;
         }
         Ok(())
     }

@@ -4,10 +4,6 @@ use std::time::Duration;
 
 /// How often a row is read again because another request has changed it.
 pub(super) const ROW_CHANGES_MAX: usize = 8;
-/// The earlier versions of a document in which a name is searched.
-pub(super) const SEARCHED_VERSIONS_MAX: usize = 256;
-/// The bytes of these versions.
-pub(super) const SEARCHED_BYTES_MAX: usize = 16 << 20;
 /// Parts that stay in memory for readers on slow lines.
 pub(super) const BEGUN_PARTS_MAX: usize = 8;
 /// How often a leader looks for unnamed files. A shorter history shortens it.
@@ -28,3 +24,7 @@ pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) const VERIFIED_DOCUMENTS_STEP: usize = 64;
 /// How long a link may fail to copy files, or may take for one page of their feed, before both sides call it behind.
 pub(super) const LINK_LAG_TOLERATED: Duration = Duration::from_secs(10);
+/// How long a write waits for the copies of the files that it names. A maintenance job copies the rest.
+pub(super) const COPY_WAIT_MAX: Duration = Duration::from_secs(3);
+/// How often a leader looks for the sources of claimed files.
+pub(super) const CLAIM_POLL: Duration = Duration::from_secs(3);

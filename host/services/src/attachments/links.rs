@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::collect::shared_address;
 use super::limits::{LINK_LAG_TOLERATED, LINK_RETRY_PAUSE, POLL};
-use super::naming::FileUser;
+use super::transfer::FileUser;
 use super::{AttachmentService, read_rows};
 use crate::archive::limits::FILES_STEP;
 use crate::links::limits::LINK_POLL;

@@ -13,6 +13,7 @@
 //! - Objects are deleted only after the commit of the state `Deleting`, from which no row returns.
 //! - Each change of a row holds only for the revision that was read. So any node may propose one.
 
+mod claims;
 mod collect;
 mod limits;
 mod links;
@@ -55,7 +56,11 @@ impl AttachmentService {
     pub fn duties(&self) -> Vec<BoxFuture<'static, ()>> {
         let mut all: Vec<BoxFuture<'static, ()>> = vec![Box::pin(self.clone().copy_over_links()), self.move_files()];
         for shard in self.node.shards() {
-            all.extend([self.delete_unused_files(shard), self.delete_erased_files(shard)]);
+            all.extend([
+                self.delete_unused_files(shard),
+                self.delete_erased_files(shard),
+                self.copy_claimed_files(shard),
+            ]);
         }
         all
     }

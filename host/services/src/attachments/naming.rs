@@ -4,67 +4,47 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use skerry_api::access::Principal;
 use skerry_api::attachments::{Answer, FileId};
 use skerry_channel::authority::Scope;
-use skerry_channel::rights::Rights;
+use skerry_channel::rights::{Right, Rights};
 use skerry_model::attachment::Attachment;
 use skerry_model::problem::ProblemKind;
 use skerry_model::request::{Address, Consistency};
-use skerry_model::{DocumentKey, Scn, VersionId};
+use skerry_model::{DocumentKey, VersionId};
 
-use super::limits::{SEARCHED_BYTES_MAX, SEARCHED_VERSIONS_MAX};
 use super::{AttachmentService, read_rows};
 use crate::documents::refused::catch_up_with_work;
+use crate::evaluate::attachments::{NEWEST, NameHistory, Searched, names_in_report, search_versions};
 use crate::evaluate::{may_read, may_read_newest};
 use crate::node::Shard;
-use crate::shard::keys::attachment::StoredFile;
+use crate::shard::keys::attachment::{self, StoredFile};
 use crate::shard::keys::copies::{self, Content, CopyKind, CopyPage};
 use crate::shard::keys::{erasure, refused};
+use crate::shard::read::VersionedView;
 use crate::shard::{DocumentId, read};
-
-pub(super) const NEWEST: VersionId = VersionId::last_of(Scn::from_bits(u64::MAX));
-
-/// For whom a file is read or written.
-#[derive(Clone, Copy)]
-pub(super) enum FileUser<'a> {
-    Client(&'a Principal),
-    /// Garbage collection, or a linked cluster, which has checked the rights of its own clients.
-    Core,
-}
-
-impl FileUser<'_> {
-    /// No route checks the key of a file for a reader.
-    pub(super) fn scope(self) -> Scope {
-        match self {
-            Self::Client(sender) => Scope::ByContent(Arc::clone(&sender.rights)),
-            Self::Core => Scope::Core,
-        }
-    }
-}
 
 impl AttachmentService {
     /// Whether the present names a file. The caller has made the shard current.
     pub(super) async fn is_named(
         &self,
         shard: &Shard,
-        reader: FileUser<'_>,
+        scope: &Scope,
         id: &DocumentId,
         name: Attachment,
     ) -> Answer<bool> {
-        if self.is_in_document(shard, reader, id, name).await? {
+        if self.is_in_document(shard, scope, id, name).await? {
             return Ok(true);
         }
         let collection = shard.state.catalog().collection_by_id(id.0).map(|(collection, _)| collection.clone());
         let Some(collection) = collection else { return Ok(false) };
-        self.is_in_listed_work(reader, FileId { at: Address { collection, key: id.1.clone() }, name }).await
+        self.is_in_listed_work(shard, scope, id, FileId { at: Address { collection, key: id.1.clone() }, name }).await
     }
 
     /// Whether the newest version or an open conflict names a file.
     pub(super) async fn is_in_document(
         &self,
         shard: &Shard,
-        reader: FileUser<'_>,
+        scope: &Scope,
         id: &DocumentId,
         name: Attachment,
     ) -> Answer<bool> {
@@ -72,21 +52,19 @@ impl AttachmentService {
         let document = id.clone();
         let Some((collection, _)) = catalog.collection_by_id(id.0) else { return Ok(false) };
         let at = Address { collection: collection.clone(), key: id.1.clone() };
-        let scope = reader.scope();
         if let Some((head, newest)) = read_rows(shard, move |rows| read::newest(rows, document.0, &document.1)).await? {
             if newest
                 .view
-                .is_some_and(|view| name.is_in(view.bytes()) && may_read(&scope, &catalog, (id.0, &id.1), Some(&view)))
+                .is_some_and(|view| name.is_in(view.bytes()) && may_read(scope, &catalog, (id.0, &id.1), Some(&view)))
             {
                 return Ok(true);
             }
             if head.conflicts > 0 {
-                match Box::pin(self.documents.conflicts_within(&scope, at, Consistency::Local)).await {
-                    Ok(report) if name.is_in(&serde_json::to_vec(&report).expect("a report is JSON")) => {
-                        return Ok(true);
-                    }
+                match Box::pin(self.documents.conflicts_within(scope, at, Consistency::Local)).await {
+                    Ok(report) if scope.is_by_content() => return Ok(names_in_report(&report).any(|it| it == name)),
+                    Ok(report) => return Ok(name.is_in(&serde_json::to_vec(&report).expect("a report is JSON"))),
                     Err(problem) if problem.kind != ProblemKind::DocumentNotFound => return Err(problem),
-                    Ok(_) | Err(_) => {}
+                    Err(_) => {}
                 }
             }
         }
@@ -112,17 +90,20 @@ impl AttachmentService {
         Ok(names)
     }
 
-    async fn is_in_listed_work(&self, reader: FileUser<'_>, file: FileId) -> Answer<bool> {
-        let rights = match reader {
-            FileUser::Client(sender) => Arc::clone(&sender.rights),
-            FileUser::Core => Arc::new(Rights::all()),
+    /// Any writer can get a name into listed work. So under selectors, that work counts only if its writer could have added the name.
+    async fn is_in_listed_work(&self, holder: &Shard, scope: &Scope, id: &DocumentId, file: FileId) -> Answer<bool> {
+        let rights = match scope {
+            Scope::ByContent(rights) => Arc::clone(rights),
+            Scope::KeyChecked | Scope::Core => Arc::new(Rights::all()),
         };
+        let needs_proof = !rights.include(&Right::to_read(file.at.collection.clone(), &file.at.key));
         for shard in self.node.shards() {
             catch_up_with_work(&self.node, shard).await?;
             let at = file.at.clone();
-            for id in read_rows(shard, move |rows| refused::with_files(rows, &at)).await? {
-                if let Some((_, listed)) = self.documents.find_work(Arc::clone(&rights), id).await?
+            for work in read_rows(shard, move |rows| refused::with_files(rows, &at)).await? {
+                if let Some((_, listed)) = self.documents.find_work(Arc::clone(&rights), work).await?
                     && listed.work.writes.iter().any(|write| write.at == file.at && file.name.is_in(write.edit.json()))
+                    && (!needs_proof || may_name(holder, scope, id, file.name, listed.writer).await?)
                 {
                     return Ok(true);
                 }
@@ -131,13 +112,30 @@ impl AttachmentService {
         Ok(false)
     }
 
+    /// Whether a scope may read a file of a document, by the versions up to `as_of`. No route has checked the key.
+    pub(super) async fn is_readable(
+        &self,
+        shard: &Shard,
+        scope: &Scope,
+        id: &DocumentId,
+        file: &FileId,
+        as_of: VersionId,
+    ) -> Answer<bool> {
+        // The right to a key also covers the past of a deleted collection.
+        let has_key = scope
+            .check_content(false, |rights| rights.include(&Right::to_read(file.at.collection.clone(), &file.at.key)));
+        let of_past = if has_key { Scope::KeyChecked } else { scope.clone() };
+        Ok(self.is_named(shard, scope, id, file.name).await?
+            || was_named(shard, of_past, id, file.name, (VersionId::ZERO, as_of)).await? == Some(true))
+    }
+
     /// Whether an erasure of the document, or of its history, has taken the file.
     pub(super) async fn is_erased(&self, shard: &Shard, file: &StoredFile) -> Answer<bool> {
         let (collection, key) = file.document.clone();
         match read_rows(shard, move |rows| erasure::of(rows, collection, &key)).await? {
             Some(last) if last.scope == erasure::ErasureScope::Document => Ok(true),
             Some(last) if last.version > file.floor => {
-                Ok(!self.is_named(shard, FileUser::Core, &file.document, file.name).await?
+                Ok(!self.is_named(shard, &Scope::Core, &file.document, file.name).await?
                     && was_named(shard, Scope::Core, &file.document, file.name, (VersionId::ZERO, NEWEST)).await?
                         != Some(true))
             }
@@ -146,40 +144,57 @@ impl AttachmentService {
     }
 }
 
+async fn may_name(shard: &Shard, scope: &Scope, id: &DocumentId, name: Attachment, writer: String) -> Answer<bool> {
+    let catalog = shard.state.catalog();
+    let scope = scope.clone();
+    let id = id.clone();
+    read_rows(shard, move |rows| {
+        let history = NameHistory::read(rows, &scope, &catalog, &id, &BTreeSet::from([name]))?;
+        Ok(history.allows(&writer, &name, attachment::read(rows, &id, &name)?.as_ref()))
+    })
+    .await
+}
+
 /// Whether a version after one and up to another names a file. `None` if not all of them could be searched.
 pub(super) async fn was_named(
     shard: &Shard,
     scope: Scope,
     id: &DocumentId,
     name: Attachment,
-    (after, mut up_to): (VersionId, VersionId),
+    span: (VersionId, VersionId),
 ) -> Answer<Option<bool>> {
     let catalog = shard.state.catalog();
-    let (collection, key) = id.clone();
+    let id = id.clone();
     read_rows(shard, move |rows| {
-        let mut bytes = 0;
-        if !may_read_newest(&scope, &catalog, (collection, &key), rows)? {
+        let place = (id.0, &id.1);
+        if !may_read_newest(&scope, &catalog, place, rows)? {
             return Ok(Some(false));
         }
-        let floor = erasure::floor(rows, collection, &key)?;
-        for _ in 0..SEARCHED_VERSIONS_MAX {
-            let Some(found) = read::version_at(rows, collection, &key, up_to)?.filter(|_| bytes < SEARCHED_BYTES_MAX)
-            else {
-                break;
-            };
-            if let Some(view) = found.view.as_ref().filter(|_| found.id > after) {
-                if name.is_in(view.bytes()) && may_read(&scope, &catalog, (collection, &key), Some(view)) {
-                    return Ok(Some(true));
-                }
-                bytes += view.bytes().len();
-            }
-            let Some(previous) = found.version.previous.filter(|previous| *previous > after && *previous >= floor)
-            else {
-                return Ok(Some(false));
-            };
-            up_to = previous;
-        }
-        Ok(None)
+        let is_found =
+            |found: &VersionedView| names(found, name) && may_read(&scope, &catalog, place, found.view.as_ref());
+        Ok(match search_versions(rows, &id, span, is_found)? {
+            Searched::Found => Some(true),
+            Searched::All => Some(false),
+            Searched::Since(_) => None,
+        })
     })
     .await
+}
+
+/// The newest version that names a file, if the history still has one.
+pub(super) async fn last_naming(shard: &Shard, id: &DocumentId, name: Attachment) -> Answer<Option<VersionedView>> {
+    let id = id.clone();
+    read_rows(shard, move |rows| {
+        let mut last = None;
+        search_versions(rows, &id, (VersionId::ZERO, NEWEST), |found| {
+            last = names(found, name).then(|| found.clone());
+            last.is_some()
+        })?;
+        Ok(last)
+    })
+    .await
+}
+
+fn names(version: &VersionedView, name: Attachment) -> bool {
+    version.view.as_ref().is_some_and(|view| name.is_in(view.bytes()))
 }

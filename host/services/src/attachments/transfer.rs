@@ -1,5 +1,7 @@
 //! Answers the requests of a transfer, within the rights of their sender.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
@@ -8,8 +10,7 @@ use skerry_api::attachments::routes::FileService;
 use skerry_api::attachments::{
     Answer, FileCall, FileId, FileReply, FileRequest, Naming, Parts, not_named, not_offered, unavailable,
 };
-use skerry_channel::authority::Scope;
-use skerry_channel::rights::Right;
+use skerry_channel::authority::{Scope, Signature};
 use skerry_model::attachment::{Attachment, FileHasher, PartList};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Consistency, Moment};
@@ -17,11 +18,11 @@ use skerry_model::{Scn, VersionId};
 use tokio::time::timeout;
 
 use super::limits::{BEGUN_PARTS_MAX, ROW_CHANGES_MAX, UPLOAD_TIME_MAX};
-use super::naming::{FileUser, NEWEST, was_named};
 use super::{AttachmentService, read_rows};
 use crate::archive::files::{FileFolder, LocatedFile, PartCheck, UploadAt};
 use crate::archive::limits::COPIED_PARTS_MAX;
 use crate::documents::requests::collection_at;
+use crate::evaluate::attachments::NEWEST;
 use crate::node::Shard;
 use crate::node::steps::known;
 use crate::shard::format::Format;
@@ -29,14 +30,41 @@ use crate::shard::keys::attachment::{self, DocumentHash, FileChange, FileState, 
 use crate::shard::keys::erasure;
 use crate::shard::{DocumentId, read};
 
+/// For whom a file is read or written.
+#[derive(Clone, Copy)]
+pub(super) enum FileUser<'a> {
+    Client(&'a Principal),
+    /// A job of this cluster, or a linked cluster, which has checked the rights of its own clients.
+    Core,
+}
+
+impl FileUser<'_> {
+    /// No route checks the key of a file for a reader.
+    fn scope(self) -> Scope {
+        match self {
+            Self::Client(sender) => Scope::ByContent(Arc::clone(&sender.rights)),
+            Self::Core => Scope::Core,
+        }
+    }
+}
+
 /// The document of a request, in a shard that is current.
-struct Holder<'a> {
-    service: &'a AttachmentService,
-    sender: FileUser<'a>,
-    at: Address,
-    shard: &'a Shard,
-    id: DocumentId,
-    as_of: VersionId,
+pub(super) struct Holder<'a> {
+    pub(super) service: &'a AttachmentService,
+    pub(super) sender: FileUser<'a>,
+    pub(super) at: Address,
+    pub(super) shard: &'a Shard,
+    pub(super) id: DocumentId,
+    pub(super) as_of: VersionId,
+}
+
+/// What an offer proves about its sender.
+#[derive(Clone, Copy)]
+pub(super) enum Supply<'a> {
+    /// The sender has the list of parts. The writer becomes a supplier if nobody else offers the file before it is complete.
+    List(Option<&'a str>),
+    /// This writer has shown all bytes, or may read them in another document.
+    Bytes(&'a str),
 }
 
 impl FileService for AttachmentService {
@@ -54,6 +82,9 @@ impl FileService for AttachmentService {
                         return Err(unavailable(format!("this is not cluster {to}: check the URL")));
                     }
                     self.serve_link(from, call).await
+                }
+                FileCall::Claim { at, names, naming } => {
+                    self.claim(sender, at, names, naming).await.map(|()| FileReply::Written)
                 }
                 FileCall::File { file, as_of, request } => {
                     self.serve(FileUser::Client(sender), file, as_of, request).await
@@ -93,7 +124,8 @@ impl FileService for AttachmentService {
                     return Err(problem);
                 }
             };
-            holder.adopt(&objects, holder.new_row(name, list, upload).await?).await.map(|()| name)
+            let new = holder.new_row(name, list, upload).await?;
+            holder.adopt(&objects, new, Supply::Bytes(sender.signature().name())).await.map(|()| name)
         })
     }
 }
@@ -116,24 +148,27 @@ impl AttachmentService {
                 }
                 FileRequest::Offer(list, naming) => {
                     list.verify(&name)?;
-                    holder.check_writer(naming == Naming::Later).await?;
-                    match naming {
-                        Naming::Earlier(timeline) if timeline != self.node.timeline() => {
-                            return Err(unavailable("the core is on another timeline"));
-                        }
-                        Naming::Earlier(_) => holder.check_named(FileUser::Core, name).await?,
-                        Naming::Later => {}
-                    }
+                    holder.check_delivery(naming, &[name]).await?;
                     let objects = self.store().await?;
                     let new = holder.new_row(name, list, holder.new_upload()).await?;
-                    Ok(FileReply::Missing(holder.offer(&objects, &new).await?.1))
+                    let signature = match sender {
+                        FileUser::Client(sender) => Some(sender.signature()),
+                        FileUser::Core => None,
+                    };
+                    let supply = Supply::List(signature.as_ref().map(Signature::name));
+                    Ok(FileReply::Missing(holder.offer(&objects, &new, supply).await?.1))
                 }
                 FileRequest::Write(part, bytes) => holder.write(name, part, &bytes).await.map(|()| FileReply::Written),
             }
         })
     }
 
-    async fn holder<'a>(&'a self, sender: FileUser<'a>, at: Address, as_of: Option<String>) -> Answer<Holder<'a>> {
+    pub(super) async fn holder<'a>(
+        &'a self,
+        sender: FileUser<'a>,
+        at: Address,
+        as_of: Option<String>,
+    ) -> Answer<Holder<'a>> {
         let shard = self.node.shard_of(&at.collection, &at.key);
         let wanted = as_of.map_or(Consistency::Linearizable, |moment| Consistency::AsOf(Moment(moment)));
         // The upload may have ended after that moment.
@@ -151,15 +186,29 @@ impl AttachmentService {
     }
 }
 
+impl Supply<'_> {
+    fn record_in(self, row: &mut StoredFile, is_new: bool) {
+        match self {
+            Self::Bytes(writer) => {
+                // Those who have only begun the upload have proved nothing.
+                row.suppliers.retain(|_| !row.objects.is_empty());
+                row.add_supplier(writer);
+            }
+            Self::List(Some(writer)) if is_new => row.add_supplier(writer),
+            Self::List(writer) => row.suppliers.retain(|it| !row.objects.is_empty() || Some(it.as_str()) == writer),
+        }
+    }
+}
+
 impl Holder<'_> {
-    fn new_upload(&self) -> Upload {
+    pub(super) fn new_upload(&self) -> Upload {
         let node = &self.service.node;
         let is_by_document = self.shard.state.catalog().format >= Format::CUSTODY;
         let document = is_by_document.then(|| DocumentHash::of(&self.at.collection, &self.at.key));
         Upload { timeline: node.timeline(), began_ms: node.clock().now_ms(), random: self.service.random(), document }
     }
 
-    fn located(&self, row: StoredFile) -> LocatedFile {
+    pub(super) fn located(&self, row: StoredFile) -> LocatedFile {
         LocatedFile { shard: self.shard.id, at: self.at.clone(), row }
     }
 
@@ -173,12 +222,12 @@ impl Holder<'_> {
         }
     }
 
-    async fn row(&self, name: Attachment) -> Answer<Option<StoredFile>> {
+    pub(super) async fn row(&self, name: Attachment) -> Answer<Option<StoredFile>> {
         let id = self.id.clone();
         read_rows(self.shard, move |rows| attachment::read(rows, &id, &name)).await
     }
 
-    async fn new_row(&self, name: Attachment, list: PartList, upload: Upload) -> Answer<StoredFile> {
+    pub(super) async fn new_row(&self, name: Attachment, list: PartList, upload: Upload) -> Answer<StoredFile> {
         let (collection, key) = self.id.clone();
         let floor = read_rows(self.shard, move |rows| erasure::floor(rows, collection, &key)).await?;
         Ok(StoredFile {
@@ -190,6 +239,8 @@ impl Holder<'_> {
             state: FileState::InUse,
             floor,
             revision: Scn::ZERO,
+            suppliers: Vec::new(),
+            last_named: None,
         })
     }
 
@@ -209,18 +260,23 @@ impl Holder<'_> {
         if head.is_some_and(|head| head.is_erased()) { Err(Problem::erased()) } else { Ok(()) }
     }
 
+    /// Checks that the sender may give these files to the document.
+    pub(super) async fn check_delivery(&self, naming: Naming, names: &[Attachment]) -> Answer<()> {
+        self.check_writer(naming == Naming::Later).await?;
+        let Naming::Earlier(timeline) = naming else { return Ok(()) };
+        if timeline != self.service.node.timeline() {
+            return Err(unavailable("the core is on another timeline"));
+        }
+        for name in names {
+            self.check_named(FileUser::Core, *name).await?;
+        }
+        Ok(())
+    }
+
     async fn check_named(&self, reader: FileUser<'_>, name: Attachment) -> Answer<()> {
-        let Self { service, shard, id, at, .. } = self;
-        let of_past = match reader {
-            // The right to a key also covers the past of a deleted collection.
-            FileUser::Client(sender) if sender.rights.include(&Right::to_read(at.collection.clone(), &at.key)) => {
-                Scope::KeyChecked
-            }
-            FileUser::Client(_) | FileUser::Core => reader.scope(),
-        };
-        let is_named = service.is_named(shard, reader, id, name).await?
-            || was_named(shard, of_past, id, name, (VersionId::ZERO, self.as_of)).await? == Some(true);
-        is_named.then_some(()).ok_or_else(|| not_named(&FileId { at: at.clone(), name }))
+        let file = FileId { at: self.at.clone(), name };
+        let is_named = self.service.is_readable(self.shard, &reader.scope(), &self.id, &file, self.as_of).await?;
+        is_named.then_some(()).ok_or_else(|| not_named(&file))
     }
 
     async fn readable(&self, name: Attachment) -> Answer<StoredFile> {
@@ -262,7 +318,12 @@ impl Holder<'_> {
     }
 
     /// Begins, continues or completes the upload. Returns it, and its missing parts.
-    async fn offer(&self, objects: &FileFolder, new: &StoredFile) -> Answer<(Upload, Vec<usize>)> {
+    pub(super) async fn offer(
+        &self,
+        objects: &FileFolder,
+        new: &StoredFile,
+        supply: Supply<'_>,
+    ) -> Answer<(Upload, Vec<usize>)> {
         let mut stored = self.row(new.name).await?;
         for _ in 0..ROW_CHANGES_MAX {
             let mut wanted = match &stored {
@@ -277,6 +338,9 @@ impl Holder<'_> {
                 Some(row) => StoredFile { state: FileState::InUse, floor: row.floor.max(new.floor), ..row.clone() },
                 None => new.clone(),
             };
+            if self.shard.state.catalog().format >= Format::CUSTODY {
+                supply.record_in(&mut wanted, stored.is_none());
+            }
             // A writer who attaches a file again repairs it.
             let is_repeat = matches!(self.sender, FileUser::Client(_)) && !wanted.objects.is_empty();
             let check = if is_repeat { PartCheck::Hash } else { PartCheck::Size };
@@ -309,9 +373,9 @@ impl Holder<'_> {
     }
 
     /// Completes the file from an upload that has all parts, and no row yet.
-    async fn adopt(&self, objects: &FileFolder, new: StoredFile) -> Answer<()> {
+    async fn adopt(&self, objects: &FileFolder, new: StoredFile, supply: Supply<'_>) -> Answer<()> {
         let lost = || unavailable("the store has lost parts of the file: try again");
-        let (upload, mut missing) = self.offer(objects, &new).await?;
+        let (upload, mut missing) = self.offer(objects, &new, supply).await?;
         if upload != new.upload {
             let present = objects.present(&self.located(new.clone()), PartCheck::Size).await?;
             let own = self.located(StoredFile {
@@ -322,7 +386,7 @@ impl Holder<'_> {
                 self.put(objects, upload, part, &objects.get(&own, part).await?).await?;
             }
             self.discard(objects, new.upload).await;
-            (_, missing) = self.offer(objects, &new).await?;
+            (_, missing) = self.offer(objects, &new, supply).await?;
         }
         missing.is_empty().then_some(()).ok_or_else(lost)
     }
@@ -342,7 +406,7 @@ impl Holder<'_> {
         Ok(())
     }
 
-    async fn put(&self, objects: &FileFolder, upload: Upload, part: usize, bytes: &[u8]) -> Answer<()> {
+    pub(super) async fn put(&self, objects: &FileFolder, upload: Upload, part: usize, bytes: &[u8]) -> Answer<()> {
         let is_default = self.shard.state.catalog().file_store().is_some_and(|setting| setting.is_default);
         if is_default && self.service.node.health().disk_low {
             return Err(Problem::new(ProblemKind::DiskFull, "the disk of this node has no room for attachments"));

@@ -288,7 +288,7 @@ impl SyncService {
                 let new = if sizes.contains_key(&id) { None } else { WorkingDocument::unwritten(&loader.context, &id) };
                 loaded.push((new.map_or_else(|| loader.load(&id), Ok)?, changes));
             }
-            judge_documents_within(&loader.context, &push, &authority, loaded)
+            judge_documents_within(&loader.rows, &loader.context, &push, &authority, loaded)
         };
         attempt.evaluate(permit, job).await?
     }

@@ -74,7 +74,7 @@ pub fn judge_documents(
     push: &Push,
     documents: Vec<(WorkingDocument, Vec<(usize, Change)>)>,
 ) -> Result<Judged, Problem> {
-    judge_documents_within(context, push, &UNSIGNED, documents)
+    judge_documents_within(&NoRows, context, push, &UNSIGNED, documents)
 }
 
 /// Evaluates a part of a transaction. Its answer may have `read_bytes_left` bytes of documents.

@@ -42,3 +42,7 @@ const _: () = assert!(RECORD_BYTES_MAX > skerry_model::limits::STATE_BYTES_MAX);
 /// Versions of a document in which the users of its candidates are looked up, and their length in bytes.
 pub(super) const USER_SEARCH_VERSIONS_MAX: usize = 1_000;
 pub(super) const USER_SEARCH_BYTES_MAX: usize = 4 << 20;
+/// The earlier versions of a document in which the name of a file is searched.
+pub(crate) const NAMING_VERSIONS_MAX: usize = 256;
+/// The bytes of the versions in which the name of a file is searched.
+pub(crate) const NAMING_BYTES_MAX: usize = 16 << 20;

@@ -1,6 +1,8 @@
 //! Evaluates requests on a shard's leader. The result is a record with its preconditions. Evaluations are pure: they
 //! read rows and return a record. If one fails or panics, only its own request is affected.
 
+#[doc(hidden)]
+pub mod attachments;
 mod authors;
 mod base;
 mod compat;

@@ -18,6 +18,7 @@ use skerry_model::engine::{self, Author, Delta, Engine, MergeDocument, effective
 use skerry_model::ids::shard_of;
 use skerry_model::policy::{EngineKind, Resolver};
 use skerry_model::problem::{Problem, ProblemKind};
+use skerry_store::OrderedStore;
 
 use super::authors::PushAuthors;
 use super::refused::consumptions;
@@ -116,6 +117,7 @@ pub fn by_document(changes: Vec<Result<Change, Refusal>>) -> (ByDocument, Judged
 /// # Errors
 /// A problem of kind `unavailable` if a plugin cannot run here now. Then no change is judged.
 pub fn judge_documents_within(
+    rows: &dyn OrderedStore,
     context: &Context,
     push: &Push,
     authority: &Authority,
@@ -145,6 +147,7 @@ pub fn judge_documents_within(
         let author = authors.of(context, collection, &changes);
         let deduplication = Deduplication::new(context, collection, &working);
         let mut document = DocumentPush {
+            rows,
             context,
             push,
             collection,
@@ -283,6 +286,7 @@ struct MergedChanges {
 }
 
 struct DocumentPush<'a> {
+    rows: &'a dyn OrderedStore,
     context: &'a Context,
     push: &'a Push,
     collection: &'a Collection,
@@ -406,6 +410,7 @@ impl DocumentPush<'_> {
             repair(self.context, self.collection, working, self.resolver, &before, &mut deltas);
             let new = settled_view(self.context, self.collection, working, self.resolver, &mut deltas)?;
             self.rights.check_result(working.key(), new.view.as_ref())?;
+            self.rights.check_files(self.rows, working, new.view.as_ref(), new.conflicts.open())?;
             let next = NextVersion { rights: self.rights, working, new: &new };
             next.check_pushed(self.push, changes)?;
             self.rights.judge_merged(working, &deltas[..pushed], new.view.as_ref())?;

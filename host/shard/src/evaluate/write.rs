@@ -160,7 +160,7 @@ pub(super) fn evaluate(
     };
     let existed = working.exists;
     let changed = match collection.policy.merges() {
-        true => merge(rights, working, based)?,
+        true => merge(rows, rights, working, based)?,
         false => strict(rows, rights, working, &request.write)?,
     };
     let change = match (existed, working.exists) {
@@ -195,6 +195,7 @@ fn strict(
         }
     };
     rights.check_result(working.key(), view.as_ref())?;
+    rights.check_files(rows, working, view.as_ref(), 0)?;
     if let Some(schema) = rights.schema()? {
         schema.check_write_with(&|| present_view(rows, collection, working), view.as_ref())?;
     }
@@ -234,6 +235,7 @@ fn patched(seen: Option<Map<String, Value>>, patch: &Value) -> Result<Map<String
 }
 
 fn merge(
+    rows: &dyn OrderedStore,
     rights: WriteRights<'_>,
     working: &mut WorkingDocument,
     Based { write, base, mut late, is_checked }: Based<'_>,
@@ -274,6 +276,7 @@ fn merge(
     }
     let new = settled_view(context, collection, working, resolver.as_ref(), &mut deltas).and_then(|new| {
         rights.check_result(working.key(), new.view.as_ref())?;
+        rights.check_files(rows, working, new.view.as_ref(), new.conflicts.open())?;
         let next = NextVersion { rights, working, new: &new };
         let view = new.view.as_ref();
         if is_checked {

@@ -187,7 +187,7 @@ fn apply_repeatable(shard: ShardView<'_>, effect: &RepeatableEffect, scn: Scn) -
         RepeatableEffect::Scrubbed { node, timeline, up_to } => {
             erasure::write_scrub(&mut batch, (*node, *timeline), *up_to, scn);
         }
-        RepeatableEffect::File(change) => attachment::apply(&mut batch, rows, change, scn)?,
+        RepeatableEffect::File(change) => attachment::apply(&mut batch, rows, change, scn, shard.catalog.format)?,
         RepeatableEffect::NoteFiles(note) => file_notes::write(&mut batch, note),
         RepeatableEffect::Clock(event) => {
             if let Some(before) = clock::read(rows)? {

@@ -83,6 +83,12 @@ pub enum FileCall {
         to: ClusterId,
         call: LinkedCall,
     },
+    /// The sender copies these names into a document. The core copies each file that the sender may read in another document.
+    Claim {
+        at: Address,
+        names: Vec<Attachment>,
+        naming: Naming,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,6 +16,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use skerry_model::attachment::{Attachment, PART_BYTES, check_size};
+use skerry_model::engine::Write;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, ETag};
 
@@ -23,6 +24,7 @@ use super::bodies::Attached;
 use super::{
     Answer, FILE_FRAME_BYTES_MAX, FileCall, FileEnd, FileId, FileReply, FileRequest, Parts, TRANSFERS, parts_of, read,
 };
+use super::{Naming, unavailable};
 use crate::access::Principal;
 use crate::extract::{AtDocument, NoParameters, Parameters};
 use crate::limits::FILE_MEMORY_TIMEOUT;
@@ -58,6 +60,26 @@ pub trait FileService: Send + Sync + 'static {
 }
 
 type Service = Arc<dyn FileService>;
+
+/// `None` at an edge, whose replica claims files itself.
+#[derive(Clone, Default)]
+pub(crate) struct MaybeFiles(pub(crate) Option<Service>);
+
+impl MaybeFiles {
+    /// Claims the files whose names a write copies from other documents.
+    pub(crate) async fn claim(&self, sender: Option<&Principal>, at: &Address, write: &Write) -> Answer<()> {
+        let Some((files, sender)) = self.0.as_ref().zip(sender) else { return Ok(()) };
+        let names = Attachment::named_in_write(write);
+        if names.is_empty() {
+            return Ok(());
+        }
+        match files.call(sender, FileCall::Claim { at: at.clone(), names, naming: Naming::Later }).await {
+            Err(problem) if problem.kind == ProblemKind::Unavailable => Err(unavailable(problem.detail)),
+            // The write reports a missing right or collection in its own words.
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+}
 
 pub fn routes(service: Service) -> Router {
     Router::new()

@@ -119,6 +119,10 @@ async fn write_checked<D: Documents>(
         None => Vec::new(),
     };
     let waiter = served.clusters.prepare(wait, &awaited).await?;
+    for (key, request) in &writes {
+        let at = Address { collection: collection.clone(), key: key.clone() };
+        served.files.claim(Some(sender), &at, &request.write).await?;
+    }
     let mut results = match served.transactions.waiting_edge(wait)? {
         Some(edge) => {
             let writes = awaited.into_iter().zip(writes).map(|(at, (_, request))| (at, request)).collect();

@@ -16,6 +16,7 @@ use skerry_model::transaction::{Action, Committed, IdempotencyKey, Transaction, 
 use super::bodies::{TransactionResult, addresses};
 use super::{BeginBody, BegunBody, CommittedBody, Locking, Marked, MaybeTransactions, TransactionBody};
 use crate::access::Principal;
+use crate::attachments::routes::MaybeFiles;
 use crate::extract::{Body, Named, NoParameters, Parameters, Parsed};
 use crate::limits::{LARGE_REQUEST_BYTES_MIN, LOCKED_AT_ONCE_MAX};
 use crate::openapi::OpenApi;
@@ -49,13 +50,14 @@ pub(crate) const OF_WRITES: &[ProblemKind] = &[
 pub(crate) const IN_TRANSACTIONS: &[ProblemKind] =
     &[ProblemKind::TransactionNotFound, ProblemKind::Changed, ProblemKind::Deadlock, ProblemKind::Locked];
 
-pub(crate) fn routes(transactions: MaybeTransactions, clusters: MaybeClusters) -> Router {
+pub(crate) fn routes(transactions: MaybeTransactions, clusters: MaybeClusters, files: MaybeFiles) -> Router {
     Router::new()
         .route(RUN, post(run))
         .route(BEGIN, post(begin).layer(DefaultBodyLimit::max(LARGE_REQUEST_BYTES_MIN)))
         .route(COMMIT, post(commit).layer(DefaultBodyLimit::max(LARGE_REQUEST_BYTES_MIN)))
         .route(ABORT, delete(abort))
         .layer(Extension(clusters))
+        .layer(Extension(files))
         .with_state(transactions)
 }
 
@@ -78,6 +80,7 @@ async fn run(
     State(transactions): State<MaybeTransactions>,
     Extension(sender): Extension<Principal>,
     Extension(clusters): Extension<MaybeClusters>,
+    Extension(files): Extension<MaybeFiles>,
     Parameters(WaitParameters { wait }): Parameters<WaitParameters>,
     request: Request,
 ) -> Result<Response, ProblemResponse> {
@@ -91,6 +94,11 @@ async fn run(
     check_rights(&sender, &transaction, transactions.at_core().is_ok())?;
     let writes = transaction.actions().iter().filter(|(_, action)| matches!(action, Action::Write(_)));
     let waiter = clusters.prepare(wait, writes.map(|(at, _)| at).collect::<Vec<_>>()).await?;
+    for (at, action) in transaction.actions() {
+        if let Action::Write(request) = action {
+            files.claim(Some(&sender), at, &request.write).await?;
+        }
+    }
     let Marked { result, is_repeated } = transactions.run(&sender, transaction, key, wait).await?;
     let response = async {
         let (done, is_complete) = result?;

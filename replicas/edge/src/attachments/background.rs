@@ -61,7 +61,8 @@ impl Files {
 
     /// Uploads each unsent file that the core takes now. One that fails holds up no other, unless the core is unavailable.
     pub(crate) async fn upload_all(self: &Arc<Self>) -> Answer<()> {
-        let (now, mut result) = (self.now(), Ok(()));
+        let mut result = self.settle_claims(true).await;
+        let now = self.now();
         let unsent = Vec::from_iter(
             self.index.borrow().files.values().filter(|entry| entry.is_unsent(now)).map(|entry| entry.row.file.clone()),
         );
@@ -263,6 +264,7 @@ impl Files {
                 });
             }
             self.remove_if(&file, &|entry| entry.is_needless(standing, now)).await?;
+            self.store_running_time(&file).await?;
         }
         Ok(())
     }

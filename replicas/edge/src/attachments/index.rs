@@ -20,6 +20,8 @@ use crate::replica::attachments::Standing;
 pub(super) struct Now {
     pub(super) instant: Instant,
     pub(super) ms: u64,
+    /// The monotonic clock.
+    pub(super) counted_ms: u64,
     pub(super) timeline: Option<Timeline>,
 }
 
@@ -31,6 +33,8 @@ pub(super) struct Entry {
     pub(super) turn: Arc<Semaphore>,
     /// When the row was written, if that was in this run.
     pub(super) written: Option<Instant>,
+    /// The monotonic clock when the row was written or loaded.
+    pub(super) counted_ms: u64,
     pub(super) used_ms: u64,
     pub(super) sent_bytes: u64,
     /// Whether neither the core nor this edge has named it at the last offer.
@@ -38,9 +42,10 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn new(blob: Nonce, row: StoredFile) -> Self {
+    pub(super) fn new(blob: Nonce, row: StoredFile, counted_ms: u64) -> Self {
         Self {
             blob,
+            counted_ms,
             used_ms: row.since_ms,
             row,
             turn: Arc::new(Semaphore::new(1)),
@@ -62,11 +67,26 @@ impl Entry {
         !matches!(self.row.state, FileState::Arriving | FileState::Partial)
     }
 
-    /// An own file is kept for a day: the application may still name it, and a restored core may need it.
+    /// How long the edge has run since the file has entered its state, in milliseconds.
+    pub(super) const fn ran_ms(&self, now: Now) -> u64 {
+        self.row.ran_ms.saturating_add(now.counted_ms.saturating_sub(self.counted_ms))
+    }
+
+    /// An own file is kept until the edge has run for a day, like its changes: the application may still name the file, and a restored
+    /// core may need it. No wrong clock ends that day early.
     pub(super) fn is_kept(&self, now: Now) -> bool {
-        let is_new = now.ms < self.row.since_ms.saturating_add(KEPT_MS)
-            || self.written.is_some_and(|at| now.instant < at + NEW_FOR);
-        is_new && !matches!(self.row.state, FileState::Partial | FileState::Cached)
+        self.is_own() && self.ran_ms(now) < KEPT_MS
+    }
+
+    /// Whether a kept file may exceed the limit of the cache. The day counts by the wall clock, because a device may run rarely.
+    fn is_new(&self, now: Now) -> bool {
+        self.is_kept(now)
+            && (now.ms < self.row.since_ms.saturating_add(KEPT_MS)
+                || self.written.is_some_and(|at| now.instant < at + NEW_FOR))
+    }
+
+    const fn is_own(&self) -> bool {
+        !matches!(self.row.state, FileState::Partial | FileState::Cached)
     }
 
     /// Whether the core has it, or the application has given up attaching it.
@@ -111,12 +131,15 @@ pub(super) struct Job {
 pub(super) struct Index {
     pub(super) files: BTreeMap<FileId, Entry>,
     pub(super) jobs: BTreeMap<FileId, Job>,
+    pub(super) unsent_claims: u64,
 }
 
 impl Index {
-    pub(super) fn of(stored: Vec<(Nonce, StoredFile)>) -> Self {
+    pub(super) fn of(stored: Vec<(Nonce, StoredFile)>, counted_ms: u64) -> Self {
         let mut index = Self::default();
-        stored.into_iter().for_each(|(blob, row)| drop(index.files.insert(row.file.clone(), Entry::new(blob, row))));
+        stored
+            .into_iter()
+            .for_each(|(blob, row)| drop(index.files.insert(row.file.clone(), Entry::new(blob, row, counted_ms))));
         index
     }
 
@@ -129,6 +152,7 @@ impl Index {
                 status.unsent_bytes += file.name.size() - entry.sent_bytes;
             }
         }
+        status.unsent += self.unsent_claims;
         status.missing = self.jobs.values().filter(|job| job.direction == Direction::Down).count() as u64;
         status.error = self.jobs.values().find_map(|job| job.error.clone());
         status
@@ -175,7 +199,7 @@ impl Index {
 
     /// The files that must go for the cache to have at most `bytes`: lazy ones first, and among equals the least recently used.
     pub(super) fn beyond(&self, bytes: u64, eager: &BTreeSet<CollectionName>, now: Now) -> Vec<FileId> {
-        let cached = || self.files.iter().filter(|(_, entry)| entry.is_replaceable(now) && !entry.is_kept(now));
+        let cached = || self.files.iter().filter(|(_, entry)| entry.is_replaceable(now) && !entry.is_new(now));
         let (mut excess, mut evicted) =
             (cached().map(|(file, _)| weight(file)).sum::<u64>().saturating_sub(bytes), Vec::new());
         let order = cached()
@@ -210,7 +234,10 @@ mod tests {
     fn only_what_the_core_has_is_evicted() {
         let row = |(key, state, since_ms)| {
             let file = FileId { at: Address::new("orders", key).unwrap(), name: Attachment::LOWEST };
-            (Nonce::from_bytes([0; 16]), StoredFile { file, list: PartList::default(), state, since_ms })
+            (
+                Nonce::from_bytes([0; 16]),
+                StoredFile { file, list: PartList::default(), state, since_ms, ran_ms: 2 * KEPT_MS - since_ms },
+            )
         };
         let rows = [
             ("unsent", FileState::Unsent, 0),
@@ -219,8 +246,8 @@ mod tests {
             ("sent", FileState::Sent(NEW), 1),
             ("cached", FileState::Cached, 2),
         ];
-        let (index, now) =
-            (Index::of(rows.map(row).into()), Now { instant: Instant::now(), ms: 2 * KEPT_MS, timeline: Some(NEW) });
+        let index = Index::of(rows.map(row).into(), 0);
+        let now = Now { instant: Instant::now(), ms: 2 * KEPT_MS, counted_ms: 0, timeline: Some(NEW) };
         let evicted = |bytes| {
             Vec::from_iter(index.beyond(bytes, &BTreeSet::new(), now).iter().map(|file| file.at.key.to_string()))
         };
@@ -232,5 +259,18 @@ mod tests {
             [0, 0, 2, 5]
         );
         assert_eq!(index.status(now).unsent, 2);
+    }
+
+    #[test]
+    fn only_running_time_ends_the_day_of_a_sent_file() {
+        let file = FileId { at: Address::new("orders", "1").unwrap(), name: Attachment::LOWEST };
+        let state = FileState::Sent(NEW);
+        let row = StoredFile { file, list: PartList::default(), state, since_ms: 0, ran_ms: KEPT_MS / 2 };
+        let entry = Entry::new(Nonce::from_bytes([0; 16]), row, 0);
+        let is_needless = |ms, counted_ms| {
+            entry.is_needless(Standing::Unnamed, Now { instant: Instant::now(), ms, counted_ms, timeline: Some(NEW) })
+        };
+        assert!(!is_needless(400 * KEPT_MS, KEPT_MS / 2 - 1));
+        assert!(is_needless(0, KEPT_MS / 2));
     }
 }

@@ -23,3 +23,5 @@ pub(super) const NEW_FOR: Duration = Duration::from_secs(60 * 60);
 pub(super) const ARRIVAL_PAUSE_MS_MAX: u64 = 60_000;
 /// How often the core is asked whether the former documents of kept files are erased.
 pub(super) const INQUIRY_EVERY: Duration = Duration::from_secs(5 * 60);
+/// A review stores the running time of a kept file once it has grown by this much.
+pub(super) const RUNNING_STEP_MS: u64 = 10 * 60 * 1000;

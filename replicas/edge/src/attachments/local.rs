@@ -19,8 +19,10 @@ use tokio::sync::{OnceCell, OwnedSemaphorePermit};
 use super::Files;
 use super::blobs::Blobs;
 use super::index::{Direction, Entry, weight};
+use super::limits::RUNNING_STEP_MS;
 use super::remote::CoreFile;
 use crate::keys::attachment::{FileState, StoredFile};
+use crate::limits::KEPT_MS;
 use crate::replica::attachments::Standing;
 
 /// A file at an edge, as one end of a transfer.
@@ -33,7 +35,12 @@ pub struct EdgeFile {
 impl FileEnd for EdgeFile {
     fn ask(&self, request: FileRequest) -> BoxFuture<'_, Answer<FileReply>> {
         let Self { files, file, .. } = self;
-        let list = move || self.list.get_or_try_init(|| files.open(file, |_| true));
+        let list = move || {
+            self.list.get_or_try_init(async || {
+                files.copy_if_claimed(file).await?;
+                files.open(file, |_| true).await
+            })
+        };
         Box::pin(async move {
             match request {
                 FileRequest::List => Ok(FileReply::Bytes(list().await?.0.clone())),
@@ -277,8 +284,12 @@ impl Files {
     /// The owner changes row and index together, so a cancelled request cannot part them.
     pub(super) async fn store(&self, Held { entry, .. }: &Held, state: FileState) -> Answer<()> {
         let (now, index) = (self.now(), self.index.clone());
-        let row = StoredFile { state, since_ms: now.ms, ..entry.row.clone() };
-        let entry = Entry { turn: Arc::clone(&entry.turn), written: Some(now.instant), ..Entry::new(entry.blob, row) };
+        let row = StoredFile { state, since_ms: now.ms, ran_ms: 0, ..entry.row.clone() };
+        let entry = Entry {
+            turn: Arc::clone(&entry.turn),
+            written: Some(now.instant),
+            ..Entry::new(entry.blob, row, now.counted_ms)
+        };
         let stored = self.edge.owner.run(move |replica| {
             index.send_modify(|index| {
                 if let Some(replaced) = index.files.insert(entry.row.file.clone(), entry.clone()) {
@@ -296,6 +307,33 @@ impl Files {
         Ok(stored.await?)
     }
 
+    /// Stores how long a kept file has lasted, so that the count goes on after a restart.
+    pub(super) async fn store_running_time(&self, file: &FileId) -> Answer<()> {
+        let now = self.now();
+        let is_due = |entry: &Entry| {
+            entry.is_complete() && entry.row.ran_ms < KEPT_MS && entry.ran_ms(now) - entry.row.ran_ms >= RUNNING_STEP_MS
+        };
+        if self.entry(file).is_some_and(|entry| is_due(&entry))
+            && let Some(held) = self.hold(file).await
+        {
+            let index = self.index.clone();
+            let file = file.clone();
+            let stored = self.edge.owner.run(move |replica| {
+                index.send_modify(|index| {
+                    if let Some(entry) = index.files.get_mut(&file) {
+                        entry.row.ran_ms = entry.ran_ms(now);
+                        entry.counted_ms = now.counted_ms;
+                        replica.store_file(entry.blob, Some(&entry.row));
+                    }
+                });
+                Ok(())
+            });
+            stored.await?;
+            drop(held);
+        }
+        Ok(())
+    }
+
     pub(super) fn entry(&self, file: &FileId) -> Option<Entry> {
         self.index.borrow().files.get(file).cloned()
     }
@@ -310,12 +348,13 @@ impl Files {
     /// The row of a new entry is not stored yet.
     async fn hold_or_add(&self, file: &FileId, list: &PartList, state: FileState) -> Held {
         loop {
-            let row = StoredFile { file: file.clone(), list: list.clone(), state, since_ms: self.edge.clock.now_ms() };
+            let now = self.now();
+            let row = StoredFile { file: file.clone(), list: list.clone(), state, since_ms: now.ms, ran_ms: 0 };
             self.index.send_modify(|index| {
                 _ = index
                     .files
                     .entry(file.clone())
-                    .or_insert_with(|| Entry::new(Nonce::from_bytes(self.edge.random.id()), row))
+                    .or_insert_with(|| Entry::new(Nonce::from_bytes(self.edge.random.id()), row, now.counted_ms))
             });
             if let Some(held) = self.hold(file).await {
                 return held;

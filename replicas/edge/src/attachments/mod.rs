@@ -9,11 +9,12 @@
 //!
 //! - A blob is flushed before its row says that it is complete, and that row is committed before the application gets the name.
 //! - Each part is verified when it is read. A missing or damaged one is fetched, so a blob needs no record of its parts.
-//! - An unsent file is deleted only if its document is erased, if neither the core nor this edge names it for a day, or if it is
-//!   damaged and this edge no longer names it.
+//! - An unsent file is deleted only if its document is erased, if neither the core nor this edge names it for a day of running
+//!   time, or if it is damaged and this edge no longer names it.
 
 mod background;
 pub mod blobs;
+mod claims;
 mod index;
 mod limits;
 mod local;
@@ -77,20 +78,24 @@ pub(crate) struct Files {
     is_tidy: OnceCell<()>,
     /// One small and one large file are uploaded at a time.
     uploads: [Semaphore; 2],
+    /// Held while the claims are settled.
+    claiming: Semaphore,
     downloads: Pace,
 }
 
 impl Files {
     pub(crate) fn start(edge: Surroundings, options: FileOptions, stored: Vec<(Nonce, StoredFile)>) -> Arc<Self> {
-        let (index, uploads) = (watch::Sender::new(Index::of(stored)), [1, 1].map(Semaphore::new));
+        let index = watch::Sender::new(Index::of(stored, edge.clock.counted_ms()));
         let files = Arc::new(Self {
             edge,
             options,
             index,
             is_tidy: OnceCell::new(),
-            uploads,
+            uploads: [1, 1].map(Semaphore::new),
+            claiming: Semaphore::new(1),
             downloads: Pace::in_background(PART_BYTES),
         });
+        files.edge.owner.spawn(Arc::clone(&files).follow_claims());
         if files.options.blobs.is_some() {
             files.edge.owner.spawn(Arc::clone(&files).run());
         }
@@ -101,6 +106,7 @@ impl Files {
         Now {
             instant: Instant::now(),
             ms: self.edge.clock.now_ms(),
+            counted_ms: self.edge.clock.counted_ms(),
             timeline: self.edge.reader.known().home.map(|home| home.timeline),
         }
     }

@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
-use skerry_api::attachments::{Answer, FileEnd, FileId, FileReply, FileRequest, unavailable};
+use skerry_api::attachments::{Answer, FileCall, FileEnd, FileId, FileReply, FileRequest, unavailable};
 use skerry_api::tasks::Instant;
 use skerry_model::causes::with_causes;
 use skerry_model::compat::reason::NEEDS_CORE;
@@ -12,23 +12,27 @@ use super::Files;
 
 pub(super) struct CoreFile<'a>(pub(super) &'a Files, pub(super) &'a FileId);
 
+impl Files {
+    pub(super) async fn call_core(&self, call: FileCall) -> Answer<FileReply> {
+        let edge = &self.edge;
+        let mut online = edge.online.clone();
+        let reply = tokio::select! {
+            biased;
+            _ = online.wait_for(|online| !*online) => return Err(unavailable(format!("{NEEDS_CORE}, but this edge is set offline"))),
+            reply = edge.core.exchange_file(call.encode()) => reply.map_err(|error| unavailable(format!("{NEEDS_CORE}: {}", with_causes(&error))))?,
+        };
+        // Another node may still reach the store.
+        FileReply::decode(&reply).inspect_err(|problem| {
+            if problem.kind == ProblemKind::Unavailable {
+                edge.core.turn_away()
+            }
+        })
+    }
+}
+
 impl FileEnd for CoreFile<'_> {
     fn ask(&self, request: FileRequest) -> BoxFuture<'_, Answer<FileReply>> {
-        let (edge, frame) = (&self.0.edge, request.about(self.1).encode());
-        Box::pin(async move {
-            let mut online = edge.online.clone();
-            let reply = tokio::select! {
-                biased;
-                _ = online.wait_for(|online| !*online) => return Err(unavailable(format!("{NEEDS_CORE}, but this edge is set offline"))),
-                reply = edge.core.exchange_file(frame) => reply.map_err(|error| unavailable(format!("{NEEDS_CORE}: {}", with_causes(&error))))?,
-            };
-            // Another node may still reach the store.
-            FileReply::decode(&reply).inspect_err(|problem| {
-                if problem.kind == ProblemKind::Unavailable {
-                    edge.core.turn_away()
-                }
-            })
-        })
+        Box::pin(self.0.call_core(request.about(self.1)))
     }
 
     /// The line of an edge breaks often, and documents must pass between the parts.

@@ -1,5 +1,6 @@
-//! The attached files at this edge, by the names of their blobs.
+//! The attached files at this edge, by the names of their blobs, and the claims to files of other documents.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use skerry_api::attachments::FileId;
 use skerry_model::attachment::PartList;
@@ -14,6 +15,24 @@ pub(crate) struct StoredFile {
     pub(crate) state: FileState,
     /// When it entered its state, in milliseconds since 1970.
     pub(crate) since_ms: u64,
+    /// How long the edge had run since then when the row was written, in milliseconds.
+    #[serde(default)]
+    pub(crate) ran_ms: u64,
+}
+
+/// A local write has added the name of a file to a document.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Claim {
+    pub(crate) file: FileId,
+    /// The core has taken the claim on this timeline. On any other one it is unsent again.
+    pub(crate) sent_on: Option<Timeline>,
+    /// When that was, in milliseconds since 1970.
+    pub(crate) sent_ms: u64,
+}
+
+pub(crate) fn claim_key(file: &FileId) -> Bytes {
+    let hash = blake3::hash(format!("{} {}", file.name, file.at).as_bytes());
+    CLAIMS.key(Nonce::from_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes")))
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,3 +48,4 @@ pub(crate) enum FileState {
 }
 
 pub(crate) const ROWS: Rows<Nonce, StoredFile> = Rows::new(RowKind::Attachment, "attachment");
+pub(crate) const CLAIMS: Rows<Nonce, Claim> = Rows::new(RowKind::FileClaim, "claim to a file");

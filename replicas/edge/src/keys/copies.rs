@@ -54,6 +54,7 @@ impl CopyKind {
             | Row::Response
             | Row::ResponseAge
             | Row::Offer
+            | Row::FileClaim
             | Row::Indexes
             | Row::ChangeLog => None,
         }

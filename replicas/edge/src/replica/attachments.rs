@@ -1,10 +1,14 @@
 //! The rows of attached files, and what their documents say about them.
 
+use std::collections::BTreeSet;
+
 use skerry_api::attachments::FileId;
 use skerry_model::Nonce;
+use skerry_model::attachment::Attachment;
+use skerry_model::document::View;
 
 use super::{Error, Replica};
-use crate::keys::attachment::{ROWS, StoredFile};
+use crate::keys::attachment::{CLAIMS, Claim, ROWS, StoredFile, claim_key};
 use crate::keys::outbox::Operation;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,6 +38,36 @@ impl Replica {
         }
     }
 
+    pub(super) fn add_claim(&mut self, file: FileId) {
+        self.table.put(claim_key(&file), CLAIMS.encode(&Claim { file, sent_on: None, sent_ms: 0 }));
+        self.claims_made += 1;
+    }
+
+    /// Counts the claims since the replica was opened.
+    pub(crate) const fn claims_made(&self) -> u64 {
+        self.claims_made
+    }
+
+    pub(crate) fn has_claim(&self, file: &FileId) -> Result<bool, Error> {
+        Ok(self.table.get(&claim_key(file))?.is_some())
+    }
+
+    pub(crate) fn claims(&self) -> Result<Vec<Claim>, Error> {
+        let mut all = Vec::new();
+        self.table.for_each(CLAIMS.all(), |_, row| {
+            all.push(CLAIMS.decode(&row)?);
+            Ok::<_, Error>(())
+        })?;
+        Ok(all)
+    }
+
+    pub(crate) fn store_claim(&mut self, file: &FileId, claim: Option<&Claim>) {
+        match claim {
+            Some(claim) => self.table.put(claim_key(file), CLAIMS.encode(claim)),
+            None => self.table.delete(claim_key(file)),
+        }
+    }
+
     pub(crate) fn standing(&self, FileId { at, name }: &FileId) -> Result<Standing, Error> {
         let Some(place) = self.place_of(at) else {
             // The changes to a deleted collection are stranded.
@@ -60,4 +94,15 @@ impl Replica {
             Standing::Unnamed
         })
     }
+}
+
+/// The files that a write adds to a view.
+pub(super) fn added_files(before: Option<&View>, after: Option<&View>) -> Vec<Attachment> {
+    let mut added = Vec::from_iter(after.into_iter().flat_map(|view| Attachment::named_in(view.bytes())));
+    if let Some(before) = before.filter(|_| !added.is_empty()) {
+        let mut known = BTreeSet::new();
+        known.extend(Attachment::named_in(before.bytes()));
+        added.retain(|name| !known.contains(name));
+    }
+    added
 }

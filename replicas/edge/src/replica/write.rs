@@ -6,8 +6,10 @@ use std::sync::Arc;
 
 use serde_bytes::ByteArray;
 use serde_json::{Map, Value};
+use skerry_api::attachments::FileId;
 use skerry_channel::change::{self, Change};
 use skerry_channel::message::Collection;
+use skerry_model::attachment::Attachment;
 use skerry_model::document::View;
 use skerry_model::engine::json::{JsonDocument, texts};
 use skerry_model::engine::{
@@ -22,6 +24,7 @@ use skerry_model::request::{
 };
 use skerry_model::{Epoch, ShardId};
 
+use super::attachments::added_files;
 use super::base::PastVersion;
 use super::document::{EvaluatedView, object};
 use super::known::policy_text;
@@ -89,6 +92,7 @@ pub(super) struct PreparedChange {
     pub(super) cached: Option<Box<dyn MergeDocument>>,
     version: Version,
     was_visible: bool,
+    added_files: Vec<Attachment>,
 }
 
 impl Replica {
@@ -319,7 +323,8 @@ impl Replica {
             WrittenDocument::Merged(document) if shown.is_some() && outcome.viewed.view.is_some() => Some(document),
             WrittenDocument::Merged(_) | WrittenDocument::First(..) => None,
         };
-        let prepared = PreparedChange { target, stored, entry, outcome, cached, version, was_visible };
+        let added_files = added_files(before, outcome.viewed.view.as_ref());
+        let prepared = PreparedChange { target, stored, entry, outcome, cached, version, was_visible, added_files };
         Ok(PreparedWrite::Changed(Box::new(prepared)))
     }
 
@@ -328,7 +333,11 @@ impl Replica {
         prepared: PreparedChange,
         transaction: Option<Positions>,
     ) -> Result<Written, Error> {
-        let PreparedChange { target, stored, entry, outcome, cached, version, was_visible } = prepared;
+        let PreparedChange { target, stored, entry, outcome, cached, version, was_visible, added_files } = prepared;
+        for name in added_files {
+            let at = Address { collection: target.collection.name.clone(), key: target.place.key.clone() };
+            self.add_claim(FileId { at, name });
+        }
         if entry.operation == Operation::Delete {
             self.mark_deleted(&target.place, target.shard)?;
         }

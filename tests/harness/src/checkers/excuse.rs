@@ -59,9 +59,6 @@ excuses! {
     FileOutlivedWindows: Manual("operate/attachment-store.md", "After it has lost its name, it stays until"),
 
     RepeatIsNotMarked: Bug("a stored response lacks `Idempotent-Replayed` if a leader fails during the repeated request"),
-    WrongClockDropsFile: Bug("an edge whose clock jumps ahead drops a sent file early, and cannot bring it back after a restore"),
-    CopiedNameStaysPending: Bug("a file whose name a writer copies to another document stays pending"),
-    NameOpensFile: Bug("a writer who names a removed file may read it, although his rights never covered it"),
     DetourRestoresOldValue: Bug("a retried or applied patch writes the values that its author left alone"),
     DetourDropsItem: Bug("a retried or applied patch removes the list items that others have added"),
     DetourRepeatsItem: Bug("a retried or applied form doubles the items of a list, if its author saw other work that was refused"),
@@ -152,11 +149,11 @@ mod tests {
 
     #[test]
     fn only_a_withdrawn_excuse_fails_its_world() {
-        let findings = Findings::without([Excuse::CopiedNameStaysPending].into());
+        let findings = Findings::without([Excuse::SpliceAddsLine].into());
         (0..2).for_each(|_| findings.excuse(Excuse::LostWithCore, "write 1", "no node has it"));
         assert_eq!(findings.check(), Ok(()));
         assert_eq!(findings.counts(), [(Excuse::LostWithCore, 1)].into());
-        findings.excuse(Excuse::CopiedNameStaysPending, "file 2", "it is pending");
-        assert!(findings.check().unwrap_err().contains("CopiedNameStaysPending: file 2: it is pending"));
+        findings.excuse(Excuse::SpliceAddsLine, "file 2", "it is pending");
+        assert!(findings.check().unwrap_err().contains("SpliceAddsLine: file 2: it is pending"));
     }
 }

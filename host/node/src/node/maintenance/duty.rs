@@ -23,6 +23,8 @@ pub enum Duty {
     Scrub,
     DeleteErasedFiles,
     DeleteUnusedFiles,
+    /// Copies the attachments whose names writers have copied to other documents.
+    CopyClaimedFiles,
     /// Logs the time for the retention clock.
     KeepTime,
     /// Copies new attachments into the archive.
@@ -76,6 +78,7 @@ impl Duty {
             Self::RepeatErasures => ("repeat-erasures", Unused, Refuse, Runs),
             Self::Scrub => ("scrub", Unused, Allow, Runs),
             Self::DeleteErasedFiles => ("delete-erased-files", Unused, Allow, Runs),
+            Self::CopyClaimedFiles => ("copy-claimed-files", MustAgree, Refuse, Runs),
             Self::KeepTime => ("keep-time", MustAgree, Allow, Runs),
             Self::ArchiveFiles => ("archive-files", Unused, Allow, Runs),
             Self::MoveFiles => ("move-files", Unused, Allow, Runs),

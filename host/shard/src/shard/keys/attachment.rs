@@ -3,17 +3,20 @@
 //! ```text
 //! document, name      ->  the upload, its parts, and whether it waits for deletion
 //! SCN                 ->  a file that has been complete and in use since then: the feed for linked clusters and the archive
+//! name, document      ->  the document has this file complete: the sources for a copy (since format 17)
 //! cluster, direction  ->  how far the files of a link are copied
 //! ```
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use skerry_model::attachment::{Attachment, PartList};
-use skerry_model::{ClusterId, CollectionName, DocumentKey, Nonce, Scn, Timeline, VersionId};
+use skerry_model::{ClusterId, CollectionName, DocumentKey, Nonce, Scn, Timeline, VersionId, engine};
 use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 
 use super::{RowKind, version};
 use crate::shard::DocumentId;
+use crate::shard::format::Format;
+use crate::shard::limits::FILE_SUPPLIERS_MAX;
 use crate::shard::read::{self, Error};
 
 /// Names the folder with the objects of one file. A late deletion cannot hit a later upload of the same file.
@@ -64,6 +67,12 @@ pub struct StoredFile {
     pub floor: VersionId,
     /// The record that has written this row. In a [`FileChange`]: the row that it replaces, or zero for none.
     pub revision: Scn,
+    /// The writers who have supplied all bytes, or could read them elsewhere, as a write rule names them. The newest comes last.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub suppliers: Vec<String>,
+    /// The last version of a merge document that has named the file. It shows who could read the file after the history is deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_named: Option<engine::Version>,
 }
 
 /// Has no effect unless the row has the revision of the file.
@@ -90,6 +99,18 @@ impl StoredFile {
     }
 
     #[must_use]
+    pub fn is_supplied_by(&self, writer: &str) -> bool {
+        self.is_complete() && self.suppliers.iter().any(|supplier| supplier == writer)
+    }
+
+    pub fn add_supplier(&mut self, writer: &str) {
+        if !self.suppliers.iter().any(|supplier| supplier == writer) {
+            self.suppliers.push(writer.to_owned());
+            self.suppliers.drain(..self.suppliers.len().saturating_sub(FILE_SUPPLIERS_MAX));
+        }
+    }
+
+    #[must_use]
     pub fn key(&self) -> Bytes {
         key(&self.document, &self.name)
     }
@@ -102,6 +123,33 @@ fn key((collection, key): &DocumentId, name: &Attachment) -> Bytes {
 #[must_use]
 pub fn is_key(key: &[u8]) -> bool {
     key.first() == Some(&(RowKind::Attachment as u8))
+}
+
+fn source_key((collection, key): &DocumentId, name: &Attachment) -> Bytes {
+    [&source_prefix(name)[..], &collection.get().to_be_bytes(), key.as_str().as_bytes()].concat().into()
+}
+
+fn source_prefix(name: &Attachment) -> Bytes {
+    [&[RowKind::AttachmentSource as u8][..], name.to_string().as_bytes(), b"/"].concat().into()
+}
+
+/// The rows that say which documents have a file complete.
+#[must_use]
+pub fn sources_of(name: &Attachment) -> KeyRange {
+    KeyRange::prefix(source_prefix(name))
+}
+
+/// The first documents in a range of [`sources_of`], each with the key of its row.
+pub fn sources(rows: &dyn OrderedStore, range: &KeyRange, most: usize) -> Result<Vec<(Bytes, DocumentId)>, Error> {
+    rows.scan(range, Limit::rows(most), Direction::Forward)?
+        .into_iter()
+        .map(|(key, row)| Ok((key, super::decode("source of a file", &row)?)))
+        .collect()
+}
+
+/// Whether a complete file is missing among the sources, because its row is older than format 17.
+pub fn is_unlisted(rows: &dyn OrderedStore, file: &StoredFile) -> Result<bool, Error> {
+    Ok(file.is_complete() && rows.get(&source_key(&file.document, &file.name))?.is_none())
 }
 
 fn feed_key(scn: Scn) -> Bytes {
@@ -143,7 +191,13 @@ pub fn feed(rows: &dyn OrderedStore, after: Scn, most: usize) -> Result<Vec<(Scn
         .collect()
 }
 
-pub(crate) fn apply(batch: &mut Batch, rows: &dyn OrderedStore, change: &FileChange, scn: Scn) -> Result<(), Error> {
+pub(crate) fn apply(
+    batch: &mut Batch,
+    rows: &dyn OrderedStore,
+    change: &FileChange,
+    scn: Scn,
+    format: Format,
+) -> Result<(), Error> {
     let file = change.file();
     let StoredFile { document, name, revision, .. } = file;
     if read(rows, document, name)?.map_or(Scn::ZERO, |row| row.revision) != *revision {
@@ -162,5 +216,11 @@ pub(crate) fn apply(batch: &mut Batch, rows: &dyn OrderedStore, change: &FileCha
         }
     }
     batch.delete(feed_key(*revision));
+    if format >= Format::CUSTODY {
+        match file.is_complete() && !matches!(change, FileChange::Remove(_)) {
+            true => batch.put(source_key(document, name), super::encode(document)),
+            false => batch.delete(source_key(document, name)),
+        }
+    }
     Ok(())
 }

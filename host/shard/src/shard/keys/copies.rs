@@ -121,6 +121,7 @@ impl RowKind {
             | Self::IndexStates
             | Self::AttachmentFeed
             | Self::AttachmentCursor
+            | Self::AttachmentSource
             | Self::FileNote
             | Self::RetentionClock => None,
         }

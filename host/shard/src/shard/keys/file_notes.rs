@@ -1,11 +1,16 @@
-//! The rows in which the background work on files says how far it is, so that every node can report it.
+//! The rows in which the background work on files says how far it is and what is left, so that every node can report or continue it.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use skerry_model::{ClusterId, Scn};
-use skerry_store::{Batch, OrderedStore};
+use skerry_channel::rights::Rights;
+use skerry_model::attachment::Attachment;
+use skerry_model::{ClusterId, Scn, cbor};
+use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 
 use super::RowKind;
+use crate::shard::DocumentId;
 use crate::shard::read::Error;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +25,39 @@ pub enum FileNote {
     },
     /// Whether the store has uploads of format 16 that no row names. No erasure can find them.
     Unattributed(bool),
+    Claim {
+        claimant: Claimant,
+        document: DocumentId,
+        names: Vec<Attachment>,
+    },
+    EndClaim(Box<FileClaim>),
+}
+
+/// A writer has copied the name of a file into a document, and the file is not copied yet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileClaim {
+    pub claimant: Claimant,
+    pub document: DocumentId,
+    pub name: Attachment,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claimant {
+    /// As a write rule names the writer.
+    pub writer: String,
+    /// The file is copied only from a document in which these rights may read it.
+    pub rights: Arc<Rights>,
+    /// When the name was written.
+    pub since: Scn,
+}
+
+impl FileClaim {
+    /// Each writer has an own claim, so that nobody replaces the rights of another.
+    #[must_use]
+    pub fn key(&self) -> Bytes {
+        let identity = cbor::encode(&(&self.document, &self.name, &self.claimant.writer));
+        key(&[&[CLAIM][..], blake3::hash(&identity).as_bytes()].concat())
+    }
 }
 
 /// How far the files of a shard are copied into the archive.
@@ -48,6 +86,7 @@ const ARCHIVED: u8 = 0;
 const MOVED: u8 = 1;
 const LINK_LAG: u8 = 2;
 const UNATTRIBUTED: u8 = 3;
+const CLAIM: u8 = 4;
 
 fn key(subject: &[u8]) -> Bytes {
     [&[RowKind::FileNote as u8][..], subject].concat().into()
@@ -79,6 +118,16 @@ pub fn has_unattributed(rows: &dyn OrderedStore) -> Result<bool, Error> {
     Ok(read(rows, &key(&[UNATTRIBUTED]))?.unwrap_or(false))
 }
 
+#[must_use]
+pub fn all_claims() -> KeyRange {
+    KeyRange::prefix(key(&[CLAIM]))
+}
+
+pub fn claims(rows: &dyn OrderedStore, range: &KeyRange, most: usize) -> Result<Vec<FileClaim>, Error> {
+    let found = rows.scan(range, Limit::rows(most), Direction::Forward)?;
+    found.iter().map(|(_, row)| Ok(super::decode("claim to a file", row)?)).collect()
+}
+
 pub(crate) fn write(batch: &mut Batch, note: &FileNote) {
     match note {
         FileNote::Archived(files) => batch.put(key(&[ARCHIVED]), super::encode(files)),
@@ -87,5 +136,12 @@ pub(crate) fn write(batch: &mut Batch, note: &FileNote) {
             batch.put(link_key(*cluster, *is_incoming), super::encode(reason));
         }
         FileNote::Unattributed(has_some) => batch.put(key(&[UNATTRIBUTED]), super::encode(has_some)),
+        FileNote::Claim { claimant, document, names } => {
+            for name in names {
+                let claim = FileClaim { claimant: claimant.clone(), document: document.clone(), name: *name };
+                batch.put(claim.key(), super::encode(&claim));
+            }
+        }
+        FileNote::EndClaim(claim) => batch.delete(claim.key()),
     }
 }

@@ -114,6 +114,7 @@ pub(super) enum RowKind {
     AttachmentFeed = 0x71,
     AttachmentCursor = 0x72,
     FileNote = 0x73,
+    AttachmentSource = 0x74,
 }
 
 /// Whether a row belongs to this node only. Other nodes at the same log id have another value for it, or no such row.

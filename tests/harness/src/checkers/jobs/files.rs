@@ -1,6 +1,5 @@
 //! The files of jobs. An acknowledged file can be read while its job names it, and only by those whose rights have covered it.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,35 +14,20 @@ use super::{JobLedger, Mark, mark_text};
 const NAME_PREFIX: &str = "skerry-file:";
 /// The field in which the office keeps a file for itself.
 pub(crate) const INTERNAL: &str = "internal";
-const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct FileEntry {
     pub(crate) content: Bytes,
     /// Who has acknowledged the bytes.
     pub(crate) witness: Option<Witness>,
-    /// The job from which a writer who could read the bytes has copied the name.
-    pub(crate) copied_from: Option<String>,
     /// Since when a node has it, in milliseconds since 1970.
     pub(crate) stored_ms: Option<i64>,
     /// Whether the delete of its collection may have removed it for good.
     may_be_removed: bool,
-    /// Whether a node had it before a loss, and no surviving node had it afterwards.
-    pub(crate) has_left_core: bool,
     /// Whether its witness has lost it, and no surviving node had it afterwards.
     pub(crate) is_lost: bool,
-    /// The device at which it was attached.
-    pub(crate) device: Option<String>,
-    /// The lowest error of that device's clock since then, in milliseconds. `None` until the clock is set.
-    lowest_skew_ms: Option<i64>,
-    /// Whether that clock has jumped ahead by at least the day for which the device keeps the file.
-    pub(crate) has_aged_by_jump: bool,
-    /// Whether it has left the core, and its device has dropped it after such a jump.
-    pub(crate) is_dropped: bool,
     /// Whether it was made for the field [`INTERNAL`], and no technician could read a version that has it there.
     pub(crate) is_internal: bool,
-    /// The users who have written its name although they could not read it.
-    pub(crate) borrowers: BTreeSet<String>,
     /// Since when its job does not name it, in milliseconds since 1970. `None` while it does.
     pub(crate) unnamed_since_ms: Option<i64>,
     /// The longest time after which it got its name, or got it back.
@@ -85,15 +69,6 @@ impl JobLedger {
         later.for_each(|file| file.may_be_removed = true);
     }
 
-    /// Notes that the error of a device's clock has changed, in milliseconds.
-    pub(crate) fn note_clock_jump(&mut self, device: &str, before_ms: i64, after_ms: i64) {
-        for file in self.files.values_mut().filter(|file| file.device.as_deref() == Some(device)) {
-            let lowest_ms = file.lowest_skew_ms.map_or(before_ms, |lowest_ms| lowest_ms.min(before_ms));
-            file.lowest_skew_ms = Some(lowest_ms);
-            file.has_aged_by_jump |= after_ms - lowest_ms >= DAY_MS;
-        }
-    }
-
     pub(super) fn follow_files(&mut self, job: &str, before: &Value, version: &JobVersion) {
         for name in names_in(before) {
             self.file(job, name).unnamed_since_ms = Some(version.now_ms);
@@ -108,11 +83,8 @@ impl JobLedger {
 
     /// Judges that a technician has got the bytes of a file.
     pub(crate) fn judge_download(&mut self, job: &str, name: &str, reader: &str) {
-        let subject = format!("{name} of job {job}");
-        match self.file(job, name) {
-            file if !file.is_internal => {}
-            file if file.borrowers.is_empty() => self.findings.fail(format!("{reader} has got the internal {subject}")),
-            _ => self.findings.excuse(Excuse::NameOpensFile, subject, format!("{reader} has read it by its name")),
+        if self.file(job, name).is_internal {
+            self.findings.fail(format!("{reader} has got the internal {name} of job {job}"));
         }
     }
 
@@ -121,12 +93,10 @@ impl JobLedger {
         let was_erased = self.job(job).was_erased;
         let kept = self.unnamed_files_kept;
         match self.file(job, name) {
-            file if file.copied_from.is_some() => Some(Excuse::CopiedNameStaysPending),
             // A job can outlast its erasure in a loss, but its files may be deleted by then.
             _ if was_erased => Some(Excuse::FileOfErasedJob),
             file if file.may_be_removed => Some(Excuse::DeletedWithCollection),
             file if file.is_lost => Some(Excuse::LostWithCore),
-            file if file.is_dropped => Some(Excuse::WrongClockDropsFile),
             file if kept.is_some_and(|kept| file.longest_unnamed > kept) => Some(Excuse::FileOutlivedWindows),
             _ => None,
         }

@@ -111,7 +111,7 @@ fn has_marker(bytes: &Bytes, job: &str) -> bool {
 }
 
 /// All rows on a disk, of any kind.
-pub(super) fn rows(disk: &Disk) -> Vec<Row> {
+fn rows(disk: &Disk) -> Vec<Row> {
     let all = |rows: &dyn OrderedStore| {
         rows.scan(&KeyRange::all(), Limit::rows(usize::MAX), Direction::Forward).expect("no disk fails at rest")
     };

@@ -17,7 +17,6 @@ mod wire;
 
 use std::cell::Cell;
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -104,14 +103,7 @@ impl Crew {
 
     /// Begins the faults and requests of one tick.
     pub(super) fn live(&mut self, now_us: u64, counts: &mut Counts) {
-        let skew_ms = |device: &EdgeMachine| device.skew_ms.load(Ordering::Relaxed);
-        let skews_before = Vec::from_iter(self.devices.iter().map(skew_ms));
         self.storm.blow(&mut self.devices, now_us, counts);
-        for (device, before_ms) in self.devices.iter().zip(skews_before) {
-            if skew_ms(device) != before_ms {
-                self.company.books().ledger.note_clock_jump(device.replica.as_str(), before_ms, skew_ms(device));
-            }
-        }
         for device in &self.devices {
             if self.random.random_bool(CLAIM_CHANCE) {
                 self.company.books().teams.insert(device.replica.to_string(), pick(&mut self.random, &TEAMS));

@@ -1,7 +1,7 @@
 //! Founds the company, and checks it once all faults have ended.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -30,7 +30,6 @@ use super::super::stranded_work;
 use super::Crew;
 use super::company::{Company, HOURS, JOBS, OPERATOR, TEAMS, address, collection, json_in};
 use super::desk::{Desk, has_kind};
-use super::erasures::rows;
 use super::technicians::marks_of;
 use super::watch::content;
 use crate::checkers::excuse::Excuse;
@@ -146,7 +145,6 @@ impl World {
         let mut outcome = self.outcome(&company)?;
         outcome.listed.extend(stranded.lock().values().flatten().flatten().flat_map(marks_of));
         company.books().ledger.check_outcome(&outcome);
-        self.note_dropped_files(&company);
         self.ask_each_cluster("reading all files", async |desk| desk.check_files().await)?;
         if company.has(Feature::Search) {
             self.ask_each_cluster("searching", async |desk| desk.check_search().await)?;
@@ -278,15 +276,6 @@ impl World {
         let hours = |counter: &str| content(&node, &address(HOURS, counter))["value"].as_u64().unwrap_or_default();
         outcome.hours = company.books().ledger.counters().map(|counter| (counter.clone(), hours(counter))).collect();
         Ok(outcome)
-    }
-
-    /// A device drops a sent file after a day by its own clock. Then it cannot bring the file back after a loss.
-    fn note_dropped_files(&self, company: &Company) {
-        let devices = self.crews().flat_map(Crew::devices);
-        let held = BTreeSet::from_iter(devices.flat_map(|device| rows(device.disk())).map(|(_, value)| value));
-        for file in company.books().ledger.files.values_mut() {
-            file.is_dropped = file.has_left_core && file.has_aged_by_jump && !held.contains(&file.content);
-        }
     }
 
     /// Where the windows are short and no archive needs them, the files that have lost their names must leave the store.

@@ -225,7 +225,6 @@ impl Visit {
         let (mark, text) = self.company.begin(about(key));
         let content = files::content(key, mark);
         let name = self.company.begin_file(key, content.clone());
-        self.company.books().ledger.file(key, &name).device = Some(self.name.clone());
         if self.edge.attach(at.clone(), stream::iter([Ok(content.clone())])).await.is_err() {
             return false;
         }
@@ -260,25 +259,17 @@ impl Visit {
             return false;
         }
         self.company.begin_file(key, content.into());
-        {
-            let books = &mut *self.company.books();
-            let file = books.ledger.file(key, &name);
-            file.witness = Some(Witness::Edge);
-            file.copied_from = Some(from);
-        }
+        self.company.books().ledger.file(key, &name).witness = Some(Witness::Edge);
         self.write(key, self.company.patch(about(key), json!({}), name.into()), None).await
     }
 
     /// Writes the name of a file that the office has removed, and asks for its bytes. A device gets such names with the history.
     async fn borrow_file(&self, key: &str) -> bool {
         let borrowed = {
-            let files = &mut self.company.books().ledger.files;
+            let files = &self.company.books().ledger.files;
             let internal =
-                files.iter_mut().find(|((job, _), file)| job == key && file.is_internal && file.witness.is_some());
-            internal.map(|((_, name), file)| {
-                file.borrowers.insert(self.name.clone());
-                name.clone()
-            })
+                files.iter().find(|((job, _), file)| job == key && file.is_internal && file.witness.is_some());
+            internal.map(|((_, name), _)| name.clone())
         };
         let Some(name) = borrowed else { return false };
         let is_stored = self.write(key, self.company.patch(about(key), json!({}), name.clone().into()), None).await;

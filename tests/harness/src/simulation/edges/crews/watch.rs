@@ -271,7 +271,6 @@ impl World {
         ledger.lose(loss, losers, &survivors);
         for ((job, name), file) in &mut ledger.files {
             let is_kept = nodes.iter().any(|node| has_file(node, &address(JOBS, job), name));
-            file.has_left_core |= file.stored_ms.is_some() && !is_kept;
             file.is_lost |= file.witness.is_some_and(|witness| losers.contains(&witness)) && !is_kept;
         }
         for at in &jobs {

@@ -1,0 +1,245 @@
+//! Copies a file into a document when a writer copies its name there. A file belongs to one document, so the bytes are stored again.
+//!
+//! The writer *claims* the file: a core node does that before each write, and an edge after the sync of its change. The core looks for
+//! a document in which the writer may read the file. If there is none yet, or the copy takes long, the claim is logged with the
+//! writer's rights, and the leader of the shard goes on trying.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use skerry_api::access::Principal;
+use skerry_api::attachments::{Answer, FileId, Naming, unavailable};
+use skerry_channel::authority::Scope;
+use skerry_model::attachment::Attachment;
+use skerry_model::request::Address;
+use skerry_store::{Direction, KeyRange};
+use tokio::time::timeout;
+
+use super::limits::{CLAIM_POLL, COPY_WAIT_MAX};
+use super::naming::last_naming;
+use super::transfer::{FileUser, Holder, Supply};
+use super::{AttachmentService, read_rows};
+use crate::archive::files::LocatedFile;
+use crate::archive::limits::{COPIED_PARTS_MAX, FILES_STEP};
+use crate::evaluate::attachments::{NEWEST, NameHistory};
+use crate::evaluate::{may_read, may_read_conflicts};
+use crate::node::Shard;
+use crate::node::maintenance::{Duty, Job, Step};
+use crate::node::refused::Refused;
+use crate::shard::format::Format;
+use crate::shard::keys::attachment::{self, StoredFile};
+use crate::shard::keys::file_notes::{self, Claimant, FileClaim, FileNote};
+use crate::shard::log_effect::RepeatableEffect;
+use crate::shard::transaction::earlier;
+use crate::shard::{DocumentId, read};
+
+struct ClaimedFiles {
+    service: AttachmentService,
+    shard: Arc<Shard>,
+    /// The claims that are left in this pass.
+    rest: KeyRange,
+    /// The first claim that has failed in this pass. It does not stop the others.
+    failure: Option<Refused>,
+}
+
+impl Job for ClaimedFiles {
+    fn step(&mut self) -> BoxFuture<'_, Result<Step, Refused>> {
+        Box::pin(async move {
+            let range = self.rest.clone();
+            let claims = read_rows(&self.shard, move |rows| file_notes::claims(rows, &range, FILES_STEP)).await?;
+            let Some(last) = claims.last() else {
+                self.rest = file_notes::all_claims();
+                return self.failure.take().map_or(Ok(Step::Done), Err);
+            };
+            self.rest = self.rest.clone().behind(last.key(), Direction::Forward);
+            for claim in claims {
+                if let Err(problem) = self.service.pursue(&self.shard, claim).await {
+                    self.failure.get_or_insert(problem.into());
+                }
+            }
+            Ok(Step::More)
+        })
+    }
+}
+
+impl AttachmentService {
+    /// Gives a document the files among `names` that it lacks, as far as the sender may read them elsewhere.
+    pub(super) async fn claim(
+        &self,
+        sender: &Principal,
+        at: Address,
+        names: Vec<Attachment>,
+        naming: Naming,
+    ) -> Answer<()> {
+        let shard = self.node.shard_of(&at.collection, &at.key);
+        let catalog = shard.state.catalog();
+        if catalog.format < Format::CUSTODY {
+            return Ok(());
+        }
+        let mut names = BTreeSet::from_iter(names);
+        // Most writes name only files that their document has, and they need no read barrier.
+        if let Some(collection) = catalog.collection(&at.collection).filter(|_| naming == Naming::Later) {
+            names = lacking(shard, (collection.id, at.key.clone()), names, naming).await?;
+        }
+        if names.is_empty() {
+            return Ok(());
+        }
+        let holder = self.holder(FileUser::Client(sender), at, None).await?;
+        if shard.state.catalog().file_store().is_none() {
+            return Ok(());
+        }
+        holder.check_delivery(naming, &Vec::from_iter(names.iter().copied())).await?;
+        let mut waiting = lacking(shard, holder.id.clone(), names, naming).await?;
+        let claimant = Claimant {
+            writer: sender.signature().name().to_owned(),
+            rights: Arc::clone(&sender.rights),
+            since: self.node.next_scn(shard),
+        };
+        let copy_all = async {
+            for name in waiting.clone() {
+                // After a failure, the job tries again and reports it.
+                if holder.copy_from_source(&claimant, name).await == Ok(true) {
+                    waiting.remove(&name);
+                }
+            }
+        };
+        if timeout(COPY_WAIT_MAX, copy_all).await.is_ok() && waiting.is_empty() {
+            return Ok(());
+        }
+        let note = FileNote::Claim { claimant, document: holder.id, names: Vec::from_iter(waiting) };
+        self.node.log(shard, RepeatableEffect::NoteFiles(note)).await
+    }
+
+    pub(super) fn copy_claimed_files(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
+        let service = self.clone();
+        let new_job = move |shard| ClaimedFiles {
+            service: service.clone(),
+            shard,
+            rest: file_notes::all_claims(),
+            failure: None,
+        };
+        self.node.maintain_shard(Duty::CopyClaimedFiles, shard, CLAIM_POLL, new_job)
+    }
+
+    /// Ends a claim once the document has the file or is gone, or once no offline edge can deliver a source any more.
+    async fn pursue(&self, shard: &Shard, claim: FileClaim) -> Answer<()> {
+        let id = claim.document.clone();
+        let head = read_rows(shard, move |rows| read::head(rows, id.0, &id.1)).await?;
+        let is_open = claim.claimant.since
+            >= earlier(self.node.retention_now()?, self.documents.retention.rejoin_window)
+            && head.is_none_or(|head| !head.is_erased());
+        if let Some(at) = address_of(shard, &claim.document).filter(|_| is_open) {
+            let holder =
+                Holder { service: self, sender: FileUser::Core, at, shard, id: claim.document.clone(), as_of: NEWEST };
+            let has_file = holder.row(claim.name).await?.is_some_and(|row| row.is_complete());
+            if !has_file && !holder.copy_from_source(&claim.claimant, claim.name).await? {
+                return Ok(());
+            }
+        }
+        self.node.log(shard, RepeatableEffect::NoteFiles(FileNote::EndClaim(Box::new(claim)))).await
+    }
+
+    /// A complete file of this name that a scope may read.
+    async fn find_source(&self, scope: &Scope, name: Attachment) -> Answer<Option<LocatedFile>> {
+        for shard in self.node.shards() {
+            let mut rest = attachment::sources_of(&name);
+            loop {
+                let range = rest.clone();
+                let page = read_rows(shard, move |rows| attachment::sources(rows, &range, FILES_STEP)).await?;
+                let Some((last, _)) = page.last() else { break };
+                rest = rest.behind(last.clone(), Direction::Forward);
+                for (_, id) in page {
+                    if let Some(source) = self.source_in(shard, scope, id, name).await? {
+                        return Ok(Some(source));
+                    }
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    async fn source_in(
+        &self,
+        shard: &Shard,
+        scope: &Scope,
+        id: DocumentId,
+        name: Attachment,
+    ) -> Answer<Option<LocatedFile>> {
+        let Some(at) = address_of(shard, &id) else { return Ok(None) };
+        self.node.be_current(shard, Some(&at)).await?;
+        let document = id.clone();
+        let row = read_rows(shard, move |rows| attachment::read(rows, &document, &name)).await?;
+        let Some(row) = row.filter(StoredFile::is_complete) else { return Ok(None) };
+        let file = FileId { at, name };
+        let is_readable =
+            self.is_readable(shard, scope, &id, &file, NEWEST).await? || was_moved(shard, scope, &id, name).await?;
+        let is_source = is_readable && !self.is_erased(shard, &row).await?;
+        Ok(is_source.then_some(LocatedFile { shard: shard.id, at: file.at, row }))
+    }
+}
+
+impl Holder<'_> {
+    /// Returns `false` if the claimant may read the file nowhere.
+    async fn copy_from_source(&self, claimant: &Claimant, name: Attachment) -> Answer<bool> {
+        let service = self.service;
+        let scope = Scope::ByContent(Arc::clone(&claimant.rights));
+        let Some(source) = service.find_source(&scope, name).await? else { return Ok(false) };
+        let objects = service.store().await?;
+        let new = self.new_row(name, source.row.list.clone(), self.new_upload()).await?;
+        let supply = Supply::Bytes(&claimant.writer);
+        let (upload, missing) = self.offer(&objects, &new, supply).await?;
+        let copy_part = async |part| {
+            let _permit = service.archive.files().uploaded.acquire().await;
+            self.put(&objects, upload, part, &service.read_part(&objects, &source, part).await?.bytes).await
+        };
+        stream::iter(missing).map(Ok).try_for_each_concurrent(COPIED_PARTS_MAX, copy_part).await?;
+        let (_, missing) = self.offer(&objects, &new, supply).await?;
+        missing.is_empty().then_some(true).ok_or_else(|| unavailable("the store has lost parts of a copied file"))
+    }
+}
+
+/// The files that a document does not have complete.
+///
+/// Before a write, a name that the document has had already does not count. Its writer may only be saving a form, into which somebody
+/// without the right to the file has put that name.
+async fn lacking(
+    shard: &Shard,
+    id: DocumentId,
+    names: BTreeSet<Attachment>,
+    naming: Naming,
+) -> Answer<BTreeSet<Attachment>> {
+    let catalog = shard.state.catalog();
+    read_rows(shard, move |rows| {
+        let mut lacking = BTreeSet::new();
+        for name in names {
+            if attachment::read(rows, &id, &name)?.is_none_or(|row| !row.is_complete()) {
+                lacking.insert(name);
+            }
+        }
+        if naming == Naming::Later && !lacking.is_empty() {
+            let history = NameHistory::read(rows, &Scope::Core, &catalog, &id, &lacking)?;
+            lacking.retain(|name| !history.has_named(name));
+        }
+        Ok(lacking)
+    })
+    .await
+}
+
+/// Whether the scope could read the file until its document was deleted. An edge may move a name and delete the source in one step.
+async fn was_moved(shard: &Shard, scope: &Scope, id: &DocumentId, name: Attachment) -> Answer<bool> {
+    let catalog = shard.state.catalog();
+    let last = last_naming(shard, id, name).await?;
+    if !last.is_some_and(|last| may_read(scope, &catalog, (id.0, &id.1), last.view.as_ref())) {
+        return Ok(false);
+    }
+    let scope = scope.clone();
+    let (collection, key) = id.clone();
+    read_rows(shard, move |rows| may_read_conflicts(&scope, &catalog, (collection, &key), rows)).await
+}
+
+fn address_of(shard: &Shard, (id, key): &DocumentId) -> Option<Address> {
+    let catalog = shard.state.catalog();
+    catalog.collection_by_id(*id).map(|(name, _)| Address { collection: name.clone(), key: key.clone() })
+}

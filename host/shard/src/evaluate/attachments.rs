@@ -1,0 +1,198 @@
+//! Knowing the name of a file grants nothing. A file can be read by all readers of a document that names it, so a writer under
+//! selectors may add a name only if that opens no file which was hidden from this writer.
+//!
+//! A right to a key covers all versions, and so all files of a document. Such a writer needs no check.
+
+use std::collections::BTreeSet;
+
+use skerry_channel::authority::{RuleUse, Scope};
+use skerry_model::attachment::Attachment;
+use skerry_model::document::View;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::ConflictReport;
+use skerry_model::{Scn, VersionId, engine};
+use skerry_store::OrderedStore;
+
+use super::limits::{NAMING_BYTES_MAX, NAMING_VERSIONS_MAX};
+use super::rights::{WriteRights, may_read};
+use super::{WorkingDocument, chooser, report_conflicts, storage_problem};
+use crate::shard::DocumentId;
+use crate::shard::catalog::Catalog;
+use crate::shard::format::Format;
+use crate::shard::keys::attachment::{self, StoredFile};
+use crate::shard::keys::erasure;
+use crate::shard::read::{self, VersionedView};
+
+pub const NEWEST: VersionId = VersionId::last_of(Scn::from_bits(u64::MAX));
+
+/// How far a search through the versions of a document has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Searched {
+    /// The visitor has ended the search.
+    Found,
+    /// The visitor has seen all versions.
+    All,
+    /// The earlier versions are deleted or too many. The visitor has seen each content since this SCN.
+    Since(Scn),
+}
+
+/// Shows the versions after one and up to another to `is_found`, the newest first. Erased versions do not count.
+///
+/// # Errors
+/// If rows cannot be read.
+pub fn search_versions(
+    rows: &dyn OrderedStore,
+    (collection, key): &DocumentId,
+    (after, mut up_to): (VersionId, VersionId),
+    mut is_found: impl FnMut(&VersionedView) -> bool,
+) -> Result<Searched, read::Error> {
+    let floor = erasure::floor(rows, *collection, key)?;
+    let mut bytes = 0;
+    let mut searched = Searched::All;
+    for _ in 0..NAMING_VERSIONS_MAX {
+        let Some(found) = read::version_at(rows, *collection, key, up_to)?.filter(|_| bytes < NAMING_BYTES_MAX) else {
+            break;
+        };
+        if found.id > after && is_found(&found) {
+            return Ok(Searched::Found);
+        }
+        let Some(previous) = found.version.previous.filter(|previous| *previous > after && *previous >= floor) else {
+            return Ok(Searched::All);
+        };
+        bytes += found.view.as_ref().map_or(0, |view| view.bytes().len());
+        searched = Searched::Since(found.id.scn);
+        up_to = previous;
+    }
+    Ok(searched)
+}
+
+/// What the versions of a document say about some files.
+pub struct NameHistory {
+    named: BTreeSet<Attachment>,
+    /// The files that a version within the scope has named.
+    readable: BTreeSet<Attachment>,
+    searched: Searched,
+}
+
+impl NameHistory {
+    /// # Errors
+    /// If rows cannot be read.
+    pub fn read(
+        rows: &dyn OrderedStore,
+        scope: &Scope,
+        catalog: &Catalog,
+        id: &DocumentId,
+        wanted: &BTreeSet<Attachment>,
+    ) -> Result<Self, read::Error> {
+        let mut named = BTreeSet::new();
+        let mut readable = BTreeSet::new();
+        let searched = search_versions(rows, id, (VersionId::ZERO, NEWEST), |found| {
+            let names = Vec::from_iter(names_in(found.view.as_ref()).filter(|name| wanted.contains(name)));
+            if !names.is_empty() && may_read(scope, catalog, (id.0, &id.1), found.view.as_ref()) {
+                readable.extend(names.iter().copied());
+            }
+            named.extend(names);
+            readable.len() == wanted.len()
+        })?;
+        Ok(Self { named, readable, searched })
+    }
+
+    #[must_use]
+    pub fn has_named(&self, name: &Attachment) -> bool {
+        self.named.contains(name)
+    }
+
+    /// Whether `writer` opens nothing by naming a file. `row` is that of the file in this document.
+    #[must_use]
+    pub fn allows(&self, writer: &str, name: &Attachment, row: Option<&StoredFile>) -> bool {
+        // One party may upload a file, and another one write its name for the first time.
+        let is_new = !self.has_named(name)
+            && match (row, self.searched) {
+                (Some(row), Searched::Since(since)) => since.millis() <= row.upload.began_ms,
+                (None, Searched::Since(_)) | (_, Searched::Found | Searched::All) => true,
+            };
+        is_new || self.readable.contains(name) || row.is_some_and(|row| row.is_supplied_by(writer))
+    }
+}
+
+fn names_in(view: Option<&View>) -> impl Iterator<Item = Attachment> {
+    view.into_iter().flat_map(|view| Attachment::named_in(view.bytes()))
+}
+
+impl WriteRights<'_> {
+    /// Checks the names that a write adds to the view or to the conflicts. `working` has merged the write, and has the view from before.
+    pub(super) fn check_files(
+        self,
+        rows: &dyn OrderedStore,
+        working: &WorkingDocument,
+        view: Option<&View>,
+        conflicts: u32,
+    ) -> Result<(), Problem> {
+        let catalog = &self.context.catalog;
+        let RuleUse::Judge(signature) = self.checks.rule else { return Ok(()) };
+        if !self.checks.scope.is_by_content() || catalog.format < Format::CUSTODY || catalog.file_store().is_none() {
+            return Ok(());
+        }
+        let mut added = BTreeSet::from_iter(names_in(view));
+        if conflicts > 0 {
+            let open = working.open(self.context, self.collection)?.unwrap_or_default();
+            let candidates = open.conflicts.iter().flat_map(|open| &open.conflict.candidates);
+            added.extend(candidates.flat_map(|candidate| Attachment::named_in_value(&candidate.value)));
+        }
+        for name in names_in(working.view.as_ref()) {
+            added.remove(&name);
+        }
+        if added.is_empty() {
+            return Ok(());
+        }
+        let id = working.place();
+        let failed = |error| storage_problem(&error);
+        let history = NameHistory::read(rows, self.checks.scope, catalog, &id, &added).map_err(failed)?;
+        let mut hidden = BTreeSet::new();
+        for name in added {
+            let row = attachment::read(rows, &id, &name).map_err(failed)?;
+            let last_named = row.as_ref().and_then(|row| row.last_named.as_ref());
+            if !history.allows(signature.name(), &name, row.as_ref()) && !self.could_read(working, last_named)? {
+                hidden.insert(name);
+            }
+        }
+        if !hidden.is_empty() {
+            hidden = &hidden - &self.names_in_stored_conflicts(rows, &id)?;
+        }
+        hidden.first().map_or(Ok(()), |name| {
+            let detail = format!(
+                "the document has had the file {name}, but in no version that you may read: leave its name out, or attach the file again \
+                 at a core node"
+            );
+            Err(Problem::new(ProblemKind::NotAllowed, detail))
+        })
+    }
+
+    /// Whether the scope covers an earlier version of a merge document. An offline edit may be older than the history.
+    fn could_read(self, working: &WorkingDocument, version: Option<&engine::Version>) -> Result<bool, Problem> {
+        let Some((document, version)) = working.document().zip(version) else { return Ok(false) };
+        let resolver = self.context.resolver(&self.collection.policy)?;
+        let chooser = chooser(&self.collection.policy, resolver.as_ref()).for_key(working.key().as_str());
+        // A later epoch does not have that version.
+        let view = document.includes(version).then(|| document.view_at(version, chooser)).transpose()?;
+        let place = (self.collection.id, working.key());
+        Ok(view.is_some_and(|viewed| may_read(self.checks.scope, &self.context.catalog, place, viewed.view.as_ref())))
+    }
+
+    fn names_in_stored_conflicts(
+        self,
+        rows: &dyn OrderedStore,
+        (collection, key): &DocumentId,
+    ) -> Result<BTreeSet<Attachment>, Problem> {
+        let newest = read::newest(rows, *collection, key).map_err(|error| storage_problem(&error))?;
+        let Some((head, seen)) = newest.filter(|(head, _)| head.conflicts > 0) else { return Ok(BTreeSet::new()) };
+        let report = report_conflicts(rows, self.context, (self.collection, key), (&head, &seen))?;
+        Ok(names_in_report(&report).collect())
+    }
+}
+
+/// The names in the candidates of all conflicts. Ancestors do not count, because a writer can start a conflict on any earlier version.
+pub fn names_in_report(report: &ConflictReport) -> impl Iterator<Item = Attachment> {
+    let candidates = report.conflicts.iter().flat_map(|conflict| &conflict.candidates);
+    candidates.flat_map(|reported| Attachment::named_in_value(&reported.candidate.value))
+}

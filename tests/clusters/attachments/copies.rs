@@ -1,0 +1,171 @@
+//! A writer who may read a file can copy its name to another document. Knowing the name grants nothing.
+
+use super::*;
+
+/// One node, whose orders belong to the teams north and south.
+struct Teams {
+    cluster: Cluster,
+    core: String,
+    socket: String,
+    north: String,
+    south: String,
+}
+
+impl Teams {
+    fn start(policy: &str, options: &[&str]) -> Self {
+        let cluster = Cluster::start_with(BINARIES, 1, 3, &[&["--http-plain"], options].concat());
+        let socket = format!("unix:{}", cluster.data(0).join("admin.sock").display());
+        let operator = |arguments: &[&str]| cluster.cli_through(&socket, arguments).unwrap().trim_end().to_owned();
+        operator(&["collection", "create", "orders", "--policy", policy]);
+        let [north, south] = ["north", "south"]
+            .map(|team| operator(&["token", "create", team, "--may", &format!("write:orders:team={team}")]));
+        Self { core: cluster.url(0), cluster, socket, north, south }
+    }
+
+    fn operator(&self, arguments: &[&str]) -> String {
+        self.cluster.cli_through(&self.socket, arguments).unwrap()
+    }
+
+    fn patch(&self, key: &str, patch: &Value) {
+        self.operator(&["put", "orders", key, "--patch", &patch.to_string()]);
+    }
+
+    /// Creates an order with a photo.
+    fn order(&self, key: &str, team: &str, size: usize) -> Sample {
+        let sample = Sample::new(self.cluster.folder(), size);
+        self.patch(key, &json!({ "team": team }));
+        sample.attach(&self.socket, key);
+        sample
+    }
+
+    fn send(&self, token: &str, method: &str, path: &str, body: impl Into<reqwest::Body>) -> u16 {
+        let url = format!("{}/v1/{path}", self.core);
+        send(|client| {
+            client
+                .request(method.parse().unwrap(), url)
+                .bearer_auth(token)
+                .header("content-type", "application/json")
+                .body(body)
+        })
+        .0
+    }
+
+    fn put(&self, token: &str, key: &str, document: &Value) -> u16 {
+        self.send(token, "PUT", &format!("collections/orders/documents/{key}"), document.to_string())
+    }
+
+    fn edge(&self, token: &str) -> Edge {
+        let edge = Edge::start_guarded(&self.cluster, "tablet", &[], Some(token));
+        edge.synced();
+        edge
+    }
+}
+
+#[test]
+fn each_route_of_the_core_copies_a_readable_file() {
+    let teams = Teams::start("lww", &[]);
+    let photo = teams.order("1", "north", 2 * MIB + 1);
+    let order = json!({ "team": "north", "notes": [{ "text": format!("see ![]({})", photo.name) }] });
+    assert_eq!(teams.put(&teams.north, "put", &order), 201);
+    let bulk = json!({ "write": [{ "put": "bulk", "value": order }] });
+    assert_eq!(teams.send(&teams.north, "POST", "collections/orders/documents", bulk.to_string()), 200);
+    let moved = json!({ "write": [{ "put": "orders/moved", "value": order }, { "delete": "orders/1" }] });
+    assert_eq!(teams.send(&teams.north, "POST", "transactions", moved.to_string()), 200);
+    teams.operator(&["erase", "orders", "1", "--yes"]);
+    for document in ["orders/put", "orders/bulk", "orders/moved"] {
+        assert_eq!(photo.status_for(&teams.north, &teams.core, document), 200, "{document}");
+    }
+}
+
+#[test]
+fn a_name_from_another_team_stays_pending_when_an_administrator_saves_the_form() {
+    let teams = Teams::start("lww", &[]);
+    let secret = teams.order("1", "north", 100);
+    assert_eq!(teams.put(&teams.south, "2", &json!({ "team": "south", "photo": secret.name })), 201);
+    teams.operator(&[
+        "put",
+        "orders",
+        "2",
+        &json!({ "team": "south", "photo": secret.name, "paid": true }).to_string(),
+    ]);
+
+    // A later claim shows that the job has passed the first one.
+    let late = Sample::new(teams.cluster.folder(), 200);
+    for key in ["3", "4"] {
+        assert_eq!(teams.put(&teams.south, key, &json!({ "team": "south", "photo": late.name })), 201);
+    }
+    assert_eq!(teams.send(&teams.south, "POST", "collections/orders/documents/3/attachments", late.bytes.clone()), 201);
+    until("the copy", || (late.status_for(&teams.south, &teams.core, "orders/4") == 200).then_some(()));
+    assert_eq!(secret.status_for(&teams.south, &teams.core, "orders/2"), 409);
+}
+
+#[test]
+fn an_offline_edge_moves_files_that_it_has_and_files_that_it_has_never_read() {
+    let teams = Teams::start("lww", &[]);
+    let unread = teams.order("draft", "north", 100);
+    let own = Sample::new(teams.cluster.folder(), 200);
+    let mut edge = teams.edge(&teams.north);
+    at_edge(&edge, &["offline"]);
+    own.attach(&edge.url(), "draft");
+    let order = json!({ "team": "north", "photos": [unread.name, own.name] });
+    let moved = json!({ "write": [{ "put": "orders/1", "value": order }, { "delete": "orders/draft" }] });
+    assert_eq!(http(&format!("{}/v1/transactions", edge.url()), "POST", Some(&moved)).unwrap().0, 200);
+    assert_eq!(own.status(&edge.url(), "orders/1"), 200);
+    until("the count of two uploads and one claim", || (progress(&edge)["unsent"] == 3).then_some(()));
+
+    edge.restart();
+    at_edge(&edge, &["sync"]);
+    assert_eq!([&unread, &own].map(|sample| sample.status_for(&teams.north, &teams.core, "orders/1")), [200, 200]);
+    assert_eq!(progress(&edge)["unsent"], 0);
+}
+
+#[test]
+fn a_removed_file_opens_only_for_a_writer_who_has_its_bytes() {
+    for policy in ["lww", "strict"] {
+        let teams = Teams::start(policy, &SHORT[..4]);
+        let costing = teams.order("1", "office", 100);
+        teams.patch("1", &json!({ "photo": null }));
+        teams.patch("1", &json!({ "team": "north" }));
+        let named = json!({ "team": "north", "notes": costing.name });
+        assert_eq!(teams.put(&teams.north, "1", &named), 403);
+        until("the history to be deleted", || {
+            teams.patch("1", &json!({ "team": "north" }));
+            (!teams.operator(&["history", "orders", "1", "--values"]).contains(&costing.name)).then_some(())
+        });
+        assert_eq!(teams.put(&teams.north, "1", &named), 403);
+
+        let path = "collections/orders/documents/1/attachments";
+        assert_eq!(teams.send(&teams.north, "POST", path, costing.bytes.clone()), 201);
+        assert_eq!(teams.put(&teams.north, "1", &named), 200);
+        assert_eq!(costing.status_for(&teams.north, &teams.core, "orders/1"), 200);
+    }
+}
+
+#[test]
+fn refused_work_opens_no_removed_file() {
+    let teams = Teams::start("lww", &[]);
+    let costing = teams.order("1", "office", 100);
+    teams.patch("1", &json!({ "photo": null }));
+    teams.patch("1", &json!({ "team": "north" }));
+    let edge = teams.edge(&teams.north);
+    assert_eq!(write(&edge.url(), "PATCH", "orders", "1", &json!({ "notes": costing.name })), 200);
+    until("the listed work", || teams.operator(&["stranded", "list"]).contains("orders/1").then_some(()));
+    assert_eq!(costing.status_for(&teams.north, &teams.core, "orders/1"), 404);
+}
+
+#[test]
+fn an_edit_that_is_older_than_the_history_may_keep_a_name_that_its_writer_saw() {
+    let teams = Teams::start("lww", &["--history", "3", "--read-grace", "1"]);
+    let photo = teams.order("1", "north", 100);
+    let edge = teams.edge(&teams.north);
+    at_edge(&edge, &["offline"]);
+    assert_eq!(write(&edge.url(), "PATCH", "orders", "1", &json!({ "cover": photo.name })), 200);
+    teams.patch("1", &json!({ "photo": null }));
+    until("the history to be deleted", || {
+        teams.patch("1", &json!({ "team": "north" }));
+        (!teams.operator(&["history", "orders", "1", "--values"]).contains(&photo.name)).then_some(())
+    });
+    at_edge(&edge, &["online"]);
+    at_edge(&edge, &["sync"]);
+    assert_eq!(photo.status_for(&teams.north, &teams.core, "orders/1"), 200);
+}

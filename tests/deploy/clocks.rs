@@ -131,7 +131,7 @@ fn after_a_corrected_clock_a_restore_refuses_times_and_takes_etags_with_faketime
     guarded.restart(|| ());
     guarded.operator(&["put", "items", "good", "{}"]).unwrap();
     let mistake = guarded.operator(&["put", "items", "good", r#"{"wrong": true}"#, "--json"]).unwrap();
-    guarded.operator(&["restore-point", "create", "end"]).unwrap();
+    guarded.operator(&["restore-point", "create", "archived"]).unwrap();
 
     let by_time = ["restore", "--collection", "items", "--at", "0s ago"];
     for source in [&[][..], &["--from", &archive]] {

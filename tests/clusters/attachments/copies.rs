@@ -54,6 +54,13 @@ impl Teams {
         self.send(token, "PUT", &format!("collections/orders/documents/{key}"), document.to_string())
     }
 
+    fn attach_as(&self, token: &str, key: &str, sample: &Sample) {
+        let file = self.cluster.folder().join("token");
+        std::fs::write(&file, token).unwrap();
+        let arguments = ["attach", "orders", key, "/photo", &sample.path, "--token", &format!("@{}", file.display())];
+        run(BINARIES.skerry, &self.core, &arguments).unwrap();
+    }
+
     fn edge(&self, token: &str) -> Edge {
         let edge = Edge::start_guarded(&self.cluster, "tablet", &[], Some(token));
         edge.synced();
@@ -134,9 +141,7 @@ fn a_removed_file_opens_only_for_a_writer_who_has_its_bytes() {
         });
         assert_eq!(teams.put(&teams.north, "1", &named), 403);
 
-        let path = "collections/orders/documents/1/attachments";
-        assert_eq!(teams.send(&teams.north, "POST", path, costing.bytes.clone()), 201);
-        assert_eq!(teams.put(&teams.north, "1", &named), 200);
+        teams.attach_as(&teams.north, "1", &costing);
         assert_eq!(costing.status_for(&teams.north, &teams.core, "orders/1"), 200);
     }
 }
@@ -168,4 +173,43 @@ fn an_edit_that_is_older_than_the_history_may_keep_a_name_that_its_writer_saw() 
     at_edge(&edge, &["online"]);
     at_edge(&edge, &["sync"]);
     assert_eq!(photo.status_for(&teams.north, &teams.core, "orders/1"), 200);
+}
+
+#[test]
+fn an_edge_copies_a_file_that_it_has_read_or_that_it_hands_over() {
+    let teams = Teams::start("lww", &[]);
+    let token = teams.operator(&[
+        "token",
+        "create",
+        "lorry",
+        "--may",
+        "write:orders:team=north",
+        "--may",
+        "assign:orders:team=south",
+    ]);
+    let read = teams.order("1", "north", MIB + 1);
+    let unread = teams.order("2", "north", 100);
+    let edge = teams.edge(token.trim_end());
+    read.arrives(&edge.url(), "orders/1");
+    at_edge(&edge, &["offline"]);
+    assert_eq!(
+        write(&edge.url(), "PUT", "orders", "3", &json!({ "team": "north", "photos": [read.name, unread.name] })),
+        201
+    );
+    assert_eq!(write(&edge.url(), "PATCH", "orders", "2", &json!({ "team": "south" })), 200);
+    assert_eq!(read.status(&edge.url(), "orders/3"), 200);
+    teams.operator(&["erase", "orders", "1", "--yes"]);
+    at_edge(&edge, &["online"]);
+    at_edge(&edge, &["sync"]);
+    assert_eq!([&read, &unread].map(|sample| sample.status_for(&teams.north, &teams.core, "orders/3")), [200, 200]);
+}
+
+#[test]
+fn a_writer_may_undo_a_removal_after_many_versions() {
+    let teams = Teams::start("lww", &[]);
+    let photo = teams.order("1", "north", 100);
+    for version in 0..300 {
+        assert_eq!(teams.put(&teams.north, "1", &json!({ "team": "north", "version": version })), 200);
+    }
+    assert_eq!(teams.put(&teams.north, "1", &json!({ "team": "north", "photo": photo.name })), 200);
 }

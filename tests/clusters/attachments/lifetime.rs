@@ -87,12 +87,14 @@ fn exports_imports_and_copies_carry_files() {
         read(&core, "orders", "1").unwrap()["_attachments"],
         json!({ "roof.jpg": { "content_type": "image/jpeg", "file": sample.name } })
     );
-    write(&core, "PUT", "orders", "2", &json!({ "copied": sample.name }));
+    let pending = Sample::new(cluster.folder(), 100);
+    write(&core, "PUT", "orders", "2", &json!({ "copied": sample.name, "pending": pending.name }));
     cluster.cli(&["export", "orders", &file]).unwrap();
     create(&core, "imported", "strict");
     cluster.cli(&["import", "imported", &file, "--key-prefix", "a"]).unwrap();
     cluster.cli(&["collection", "copy", "imported", "copied"]).unwrap();
-    assert_eq!([sample.status(&core, "copied/a1"), sample.status(&core, "copied/a2")], [200, 409]);
+    assert_eq!([sample.status(&core, "copied/a1"), sample.status(&core, "copied/a2")], [200, 200]);
+    assert_eq!(pending.status(&core, "copied/a2"), 409);
 
     let edge = Edge::start(&cluster, "edge");
     edge.synced();

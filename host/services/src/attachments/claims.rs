@@ -18,13 +18,12 @@ use skerry_store::{Direction, KeyRange};
 use tokio::time::timeout;
 
 use super::limits::{CLAIM_POLL, COPY_WAIT_MAX};
-use super::naming::last_naming;
+use super::naming::history_of;
 use super::transfer::{FileUser, Holder, Supply};
 use super::{AttachmentService, read_rows};
 use crate::archive::files::LocatedFile;
 use crate::archive::limits::{COPIED_PARTS_MAX, FILES_STEP};
-use crate::evaluate::attachments::{NEWEST, NameHistory};
-use crate::evaluate::{may_read, may_read_conflicts};
+use crate::evaluate::attachments::{Depth, NEWEST, NameHistory};
 use crate::node::Shard;
 use crate::node::maintenance::{Duty, Job, Step};
 use crate::node::refused::Refused;
@@ -173,8 +172,9 @@ impl AttachmentService {
         let row = read_rows(shard, move |rows| attachment::read(rows, &document, &name)).await?;
         let Some(row) = row.filter(StoredFile::is_complete) else { return Ok(None) };
         let file = FileId { at, name };
-        let is_readable =
-            self.is_readable(shard, scope, &id, &file, NEWEST).await? || was_moved(shard, scope, &id, name).await?;
+        // An edge may copy a name, and then delete the source or hand it over.
+        let is_readable = self.is_readable(shard, scope, &id, &file, NEWEST).await?
+            || history_of(shard, scope, &id, name).await?.is_readable(&name);
         let is_source = is_readable && !self.is_erased(shard, &row).await?;
         Ok(is_source.then_some(LocatedFile { shard: shard.id, at: file.at, row }))
     }
@@ -219,24 +219,12 @@ async fn lacking(
             }
         }
         if naming == Naming::Later && !lacking.is_empty() {
-            let history = NameHistory::read(rows, &Scope::Core, &catalog, &id, &lacking)?;
+            let history = NameHistory::read(rows, &Scope::Core, &catalog, &id, &lacking, Depth::Recent)?;
             lacking.retain(|name| !history.has_named(name));
         }
         Ok(lacking)
     })
     .await
-}
-
-/// Whether the scope could read the file until its document was deleted. An edge may move a name and delete the source in one step.
-async fn was_moved(shard: &Shard, scope: &Scope, id: &DocumentId, name: Attachment) -> Answer<bool> {
-    let catalog = shard.state.catalog();
-    let last = last_naming(shard, id, name).await?;
-    if !last.is_some_and(|last| may_read(scope, &catalog, (id.0, &id.1), last.view.as_ref())) {
-        return Ok(false);
-    }
-    let scope = scope.clone();
-    let (collection, key) = id.clone();
-    read_rows(shard, move |rows| may_read_conflicts(&scope, &catalog, (collection, &key), rows)).await
 }
 
 fn address_of(shard: &Shard, (id, key): &DocumentId) -> Option<Address> {

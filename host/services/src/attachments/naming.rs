@@ -14,7 +14,7 @@ use skerry_model::{DocumentKey, VersionId};
 
 use super::{AttachmentService, read_rows};
 use crate::documents::refused::catch_up_with_work;
-use crate::evaluate::attachments::{NEWEST, NameHistory, Searched, names_in_report, search_versions};
+use crate::evaluate::attachments::{Depth, NEWEST, NameHistory, Searched, names_in_report, search_versions};
 use crate::evaluate::{may_read, may_read_newest};
 use crate::node::Shard;
 use crate::shard::keys::attachment::{self, StoredFile};
@@ -103,7 +103,7 @@ impl AttachmentService {
             for work in read_rows(shard, move |rows| refused::with_files(rows, &at)).await? {
                 if let Some((_, listed)) = self.documents.find_work(Arc::clone(&rights), work).await?
                     && listed.work.writes.iter().any(|write| write.at == file.at && file.name.is_in(write.edit.json()))
-                    && (!needs_proof || may_name(holder, scope, id, file.name, listed.writer).await?)
+                    && (!needs_proof || may_name(holder, scope, id, file.name, &listed.writer).await?)
                 {
                     return Ok(true);
                 }
@@ -144,15 +144,25 @@ impl AttachmentService {
     }
 }
 
-async fn may_name(shard: &Shard, scope: &Scope, id: &DocumentId, name: Attachment, writer: String) -> Answer<bool> {
+pub(super) async fn history_of(shard: &Shard, scope: &Scope, id: &DocumentId, name: Attachment) -> Answer<NameHistory> {
     let catalog = shard.state.catalog();
     let scope = scope.clone();
     let id = id.clone();
-    read_rows(shard, move |rows| {
-        let history = NameHistory::read(rows, &scope, &catalog, &id, &BTreeSet::from([name]))?;
-        Ok(history.allows(&writer, &name, attachment::read(rows, &id, &name)?.as_ref()))
-    })
-    .await
+    read_rows(shard, move |rows| NameHistory::read(rows, &scope, &catalog, &id, &BTreeSet::from([name]), Depth::Recent))
+        .await
+}
+
+/// Whether a writer could add the name of a file to its document without opening anything.
+pub(super) async fn may_name(
+    shard: &Shard,
+    scope: &Scope,
+    id: &DocumentId,
+    name: Attachment,
+    writer: &str,
+) -> Answer<bool> {
+    let document = id.clone();
+    let row = read_rows(shard, move |rows| attachment::read(rows, &document, &name)).await?;
+    Ok(history_of(shard, scope, id, name).await?.allows(writer, &name, row.as_ref()))
 }
 
 /// Whether a version after one and up to another names a file. `None` if not all of them could be searched.
@@ -172,7 +182,7 @@ pub(super) async fn was_named(
         }
         let is_found =
             |found: &VersionedView| names(found, name) && may_read(&scope, &catalog, place, found.view.as_ref());
-        Ok(match search_versions(rows, &id, span, is_found)? {
+        Ok(match search_versions(rows, &id, span, Depth::Recent, is_found)? {
             Searched::Found => Some(true),
             Searched::All => Some(false),
             Searched::Since(_) => None,
@@ -186,7 +196,7 @@ pub(super) async fn last_naming(shard: &Shard, id: &DocumentId, name: Attachment
     let id = id.clone();
     read_rows(shard, move |rows| {
         let mut last = None;
-        search_versions(rows, &id, (VersionId::ZERO, NEWEST), |found| {
+        search_versions(rows, &id, (VersionId::ZERO, NEWEST), Depth::Recent, |found| {
             last = names(found, name).then(|| found.clone());
             last.is_some()
         })?;

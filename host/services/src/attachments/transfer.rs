@@ -18,6 +18,7 @@ use skerry_model::{Scn, VersionId};
 use tokio::time::timeout;
 
 use super::limits::{BEGUN_PARTS_MAX, ROW_CHANGES_MAX, UPLOAD_TIME_MAX};
+use super::naming::may_name;
 use super::{AttachmentService, read_rows};
 use crate::archive::files::{FileFolder, LocatedFile, PartCheck, UploadAt};
 use crate::archive::limits::COPIED_PARTS_MAX;
@@ -29,6 +30,9 @@ use crate::shard::format::Format;
 use crate::shard::keys::attachment::{self, DocumentHash, FileChange, FileState, StoredFile, Upload};
 use crate::shard::keys::erasure;
 use crate::shard::{DocumentId, read};
+
+/// The last part may be short enough to guess.
+const PROOF_PART: usize = 0;
 
 /// For whom a file is read or written.
 #[derive(Clone, Copy)]
@@ -149,6 +153,9 @@ impl AttachmentService {
                 FileRequest::Offer(list, naming) => {
                     list.verify(&name)?;
                     holder.check_delivery(naming, &[name]).await?;
+                    if holder.needs_proof(name).await? {
+                        return Ok(FileReply::Missing(vec![PROOF_PART]));
+                    }
                     let objects = self.store().await?;
                     let new = holder.new_row(name, list, holder.new_upload()).await?;
                     let signature = match sender {
@@ -271,6 +278,15 @@ impl Holder<'_> {
             self.check_named(FileUser::Core, *name).await?;
         }
         Ok(())
+    }
+
+    /// Whether a complete file is hidden from the sender. Then one verified part proves that the sender has the bytes.
+    async fn needs_proof(&self, name: Attachment) -> Answer<bool> {
+        let FileUser::Client(sender) = self.sender else { return Ok(false) };
+        let is_checked = sender.rights.have_selectors() && self.shard.state.catalog().format >= Format::CUSTODY;
+        Ok(is_checked
+            && self.row(name).await?.is_some_and(|row| row.is_complete())
+            && !may_name(self.shard, &self.sender.scope(), &self.id, name, sender.signature().name()).await?)
     }
 
     async fn check_named(&self, reader: FileUser<'_>, name: Attachment) -> Answer<()> {
@@ -396,6 +412,14 @@ impl Holder<'_> {
         let is_open = |row: &StoredFile| row.state != FileState::Deleting;
         let row = self.row(name).await?.filter(is_open).ok_or_else(not_offered)?;
         row.list.verify_part(&name, part, bytes)?;
+        if let FileUser::Client(sender) = self.sender
+            && part == PROOF_PART
+            && self.needs_proof(name).await?
+        {
+            let mut proven = row;
+            proven.add_supplier(sender.signature().name());
+            return self.service.change(self.shard, FileChange::Put(proven)).await.map(drop);
+        }
         let objects = self.service.store().await?;
         self.put(&objects, row.upload, part, bytes).await?;
         // An erasure may have deleted the other objects meanwhile.

@@ -11,9 +11,9 @@ use skerry_model::document::View;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::ConflictReport;
 use skerry_model::{Scn, VersionId, engine};
-use skerry_store::OrderedStore;
+use skerry_store::{Limit, OrderedStore};
 
-use super::limits::{NAMING_BYTES_MAX, NAMING_VERSIONS_MAX};
+use super::limits::{NAMING_BYTES_MAX, NAMING_VERSIONS_MAX, PROOF_BYTES_MAX, PROOF_VERSIONS_MAX};
 use super::rights::{WriteRights, may_read};
 use super::{WorkingDocument, chooser, report_conflicts, storage_problem};
 use crate::shard::DocumentId;
@@ -24,6 +24,23 @@ use crate::shard::keys::erasure;
 use crate::shard::read::{self, VersionedView};
 
 pub const NEWEST: VersionId = VersionId::last_of(Scn::from_bits(u64::MAX));
+
+/// How many versions a search may read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Depth {
+    Recent,
+    /// Before a write is refused.
+    Thorough,
+}
+
+impl Depth {
+    const fn limit(self) -> Limit {
+        match self {
+            Self::Recent => Limit { rows: NAMING_VERSIONS_MAX, bytes: NAMING_BYTES_MAX },
+            Self::Thorough => Limit { rows: PROOF_VERSIONS_MAX, bytes: PROOF_BYTES_MAX },
+        }
+    }
+}
 
 /// How far a search through the versions of a document has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,13 +61,15 @@ pub fn search_versions(
     rows: &dyn OrderedStore,
     (collection, key): &DocumentId,
     (after, mut up_to): (VersionId, VersionId),
+    depth: Depth,
     mut is_found: impl FnMut(&VersionedView) -> bool,
 ) -> Result<Searched, read::Error> {
     let floor = erasure::floor(rows, *collection, key)?;
     let mut bytes = 0;
     let mut searched = Searched::All;
-    for _ in 0..NAMING_VERSIONS_MAX {
-        let Some(found) = read::version_at(rows, *collection, key, up_to)?.filter(|_| bytes < NAMING_BYTES_MAX) else {
+    for _ in 0..depth.limit().rows {
+        let Some(found) = read::version_at(rows, *collection, key, up_to)?.filter(|_| bytes < depth.limit().bytes)
+        else {
             break;
         };
         if found.id > after && is_found(&found) {
@@ -83,10 +102,11 @@ impl NameHistory {
         catalog: &Catalog,
         id: &DocumentId,
         wanted: &BTreeSet<Attachment>,
+        depth: Depth,
     ) -> Result<Self, read::Error> {
         let mut named = BTreeSet::new();
         let mut readable = BTreeSet::new();
-        let searched = search_versions(rows, id, (VersionId::ZERO, NEWEST), |found| {
+        let searched = search_versions(rows, id, (VersionId::ZERO, NEWEST), depth, |found| {
             let names = Vec::from_iter(names_in(found.view.as_ref()).filter(|name| wanted.contains(name)));
             if !names.is_empty() && may_read(scope, catalog, (id.0, &id.1), found.view.as_ref()) {
                 readable.extend(names.iter().copied());
@@ -102,6 +122,11 @@ impl NameHistory {
         self.named.contains(name)
     }
 
+    #[must_use]
+    pub fn is_readable(&self, name: &Attachment) -> bool {
+        self.readable.contains(name)
+    }
+
     /// Whether `writer` opens nothing by naming a file. `row` is that of the file in this document.
     #[must_use]
     pub fn allows(&self, writer: &str, name: &Attachment, row: Option<&StoredFile>) -> bool {
@@ -111,7 +136,7 @@ impl NameHistory {
                 (Some(row), Searched::Since(since)) => since.millis() <= row.upload.began_ms,
                 (None, Searched::Since(_)) | (_, Searched::Found | Searched::All) => true,
             };
-        is_new || self.readable.contains(name) || row.is_some_and(|row| row.is_supplied_by(writer))
+        is_new || self.is_readable(name) || row.is_some_and(|row| row.is_supplied_by(writer))
     }
 }
 
@@ -142,30 +167,48 @@ impl WriteRights<'_> {
         for name in names_in(working.view.as_ref()) {
             added.remove(&name);
         }
-        if added.is_empty() {
-            return Ok(());
-        }
         let id = working.place();
-        let failed = |error| storage_problem(&error);
-        let history = NameHistory::read(rows, self.checks.scope, catalog, &id, &added).map_err(failed)?;
-        let mut hidden = BTreeSet::new();
-        for name in added {
-            let row = attachment::read(rows, &id, &name).map_err(failed)?;
-            let last_named = row.as_ref().and_then(|row| row.last_named.as_ref());
-            if !history.allows(signature.name(), &name, row.as_ref()) && !self.could_read(working, last_named)? {
-                hidden.insert(name);
-            }
+        let mut hidden = added;
+        for depth in [Depth::Recent, Depth::Thorough] {
+            hidden = self.hidden_among(rows, working, signature.name(), hidden, depth)?;
         }
         if !hidden.is_empty() {
             hidden = &hidden - &self.names_in_stored_conflicts(rows, &id)?;
         }
         hidden.first().map_or(Ok(()), |name| {
             let detail = format!(
-                "the document has had the file {name}, but in no version that you may read: leave its name out, or attach the file again \
-                 at a core node"
+                "the document has had the file {name}, but no retained version that you may read names it: leave its name out, or attach the \
+                 file again"
             );
             Err(Problem::new(ProblemKind::NotAllowed, detail))
         })
+    }
+
+    /// The names for which the history and the rows of the files give `writer` no proof.
+    fn hidden_among(
+        self,
+        rows: &dyn OrderedStore,
+        working: &WorkingDocument,
+        writer: &str,
+        names: BTreeSet<Attachment>,
+        depth: Depth,
+    ) -> Result<BTreeSet<Attachment>, Problem> {
+        if names.is_empty() {
+            return Ok(names);
+        }
+        let id = working.place();
+        let failed = |error| storage_problem(&error);
+        let history =
+            NameHistory::read(rows, self.checks.scope, &self.context.catalog, &id, &names, depth).map_err(failed)?;
+        let mut hidden = BTreeSet::new();
+        for name in names {
+            let row = attachment::read(rows, &id, &name).map_err(failed)?;
+            let last_named = row.as_ref().and_then(|row| row.last_named.as_ref());
+            if !history.allows(writer, &name, row.as_ref()) && !self.could_read(working, last_named)? {
+                hidden.insert(name);
+            }
+        }
+        Ok(hidden)
     }
 
     /// Whether the scope covers an earlier version of a merge document. An offline edit may be older than the history.

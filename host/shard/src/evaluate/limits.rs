@@ -46,3 +46,7 @@ pub(super) const USER_SEARCH_BYTES_MAX: usize = 4 << 20;
 pub(crate) const NAMING_VERSIONS_MAX: usize = 256;
 /// The bytes of the versions in which the name of a file is searched.
 pub(crate) const NAMING_BYTES_MAX: usize = 16 << 20;
+/// The earlier versions that are searched before a write is refused for the name of a file.
+pub(crate) const PROOF_VERSIONS_MAX: usize = 16_384;
+/// The bytes of the versions that are searched before such a refusal.
+pub(crate) const PROOF_BYTES_MAX: usize = 128 << 20;

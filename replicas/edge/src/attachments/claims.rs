@@ -12,7 +12,7 @@ use skerry_model::problem::ProblemKind;
 
 use super::Files;
 use super::limits::{FAILURE_PAUSE, RETRY_PAUSES, REVIEW_EVERY};
-use crate::keys::attachment::Claim;
+use crate::keys::attachment::{Claim, FileState};
 use crate::limits::KEPT_MS;
 use crate::replica::attachments::Standing;
 
@@ -55,7 +55,7 @@ impl Files {
             if is_sent && now.ms < claim.sent_ms.saturating_add(KEPT_MS) {
                 continue;
             }
-            if is_sent || self.entry(&claim.file).is_some() || self.copy_here(&claim.file).await {
+            if is_sent || !self.lacks(&claim.file) || self.copy_here(&claim.file).await {
                 self.store_claim(claim.file, None).await?;
                 continue;
             }
@@ -76,24 +76,41 @@ impl Files {
     /// Serves a claim before its file is read, so that a writer finds a copied file at once.
     pub(super) async fn copy_if_claimed(self: &Arc<Self>, file: &FileId) -> Answer<()> {
         let claimed = file.clone();
-        if self.entry(file).is_none() && self.edge.owner.run(move |replica| replica.has_claim(&claimed)).await? {
+        if self.lacks(file) && self.edge.owner.run(move |replica| replica.has_claim(&claimed)).await? {
             self.copy_here(file).await;
         }
         Ok(())
     }
 
+    /// A file that is arriving may be a copy that is under way, or that a crash has interrupted.
+    fn lacks(&self, file: &FileId) -> bool {
+        self.entry(file).is_none_or(|entry| entry.row.state == FileState::Arriving)
+    }
+
     /// Attaches the bytes that another document has at this edge. Returns whether it did.
     async fn copy_here(self: &Arc<Self>, file: &FileId) -> bool {
-        let source =
-            self.index.borrow().files.values().find(|it| it.row.file.name == file.name && it.is_complete()).cloned();
-        let Some(source) = source else { return false };
-        let copied =
-            copy(&file.name, (&self.file(source.row.file), &self.file(file.clone())), Naming::Later, &drop).await;
+        let Ok(Some(source)) = self.find_source(file).await else { return false };
+        let copied = copy(&file.name, (&self.file(source), &self.file(file.clone())), Naming::Later, &drop).await;
         if let Err(problem) = &copied {
             tracing::info!(%problem, "an attachment cannot be copied at this edge, so the core is asked to copy it");
             drop(self.remove_if(file, &|entry| !entry.is_complete()).await);
         }
         copied.is_ok()
+    }
+
+    /// Another document's file with the same name, of which this edge has all parts.
+    async fn find_source(&self, file: &FileId) -> Answer<Option<FileId>> {
+        let is_alike = |other: &&FileId| other.name == file.name && *other != file;
+        let others = Vec::from_iter(self.index.borrow().files.keys().filter(is_alike).cloned());
+        for other in others {
+            // A file that a reader has fetched stays partial, even if it has all parts.
+            if let Some(held) = self.hold(&other).await
+                && (held.entry.is_complete() || self.missing_parts(&held).await?.is_empty())
+            {
+                return Ok(Some(other));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns `false` while the core lacks the change that names the file.

@@ -119,15 +119,21 @@ impl Files {
     async fn offer(&self, file: &FileId, list: PartList) -> Answer<Vec<usize>> {
         self.check_writable(&file.at)?;
         list.verify(&file.name)?;
-        let (held, mut missing) = (self.hold_or_add(file, &list, FileState::Arriving).await, Vec::new());
-        for part in file.name.parts() {
-            missing.extend(self.stored_part(&held, part).await?.is_none().then_some(part));
-        }
+        let held = self.hold_or_add(file, &list, FileState::Arriving).await;
+        let missing = self.missing_parts(&held).await?;
         if missing.is_empty() {
             self.complete(&held, FileState::Unsent).await
         } else {
             self.store(&held, FileState::Arriving).await
         }?;
+        Ok(missing)
+    }
+
+    pub(super) async fn missing_parts(&self, held: &Held) -> Answer<Vec<usize>> {
+        let mut missing = Vec::new();
+        for part in held.entry.row.file.name.parts() {
+            missing.extend(self.stored_part(held, part).await?.is_none().then_some(part));
+        }
         Ok(missing)
     }
 

@@ -136,8 +136,8 @@ fn stored_file(state: FileState) -> StoredFile {
         state,
         floor: VersionId::ZERO,
         revision: SCN,
-suppliers: Vec::new(),
-last_named: None,
+        suppliers: Vec::new(),
+        last_named: None,
     }
 }
 

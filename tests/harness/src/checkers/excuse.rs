@@ -56,6 +56,7 @@ excuses! {
     ResolverRefusesWork: Manual("develop/refused-work.md", "If it refuses, fails or asks which whole document to keep"),
     RetriedAfterLoss: Manual("develop/refused-work.md", "The core may have it, or get it back, so it could count twice."),
     UnnoticedDrill: Manual("operate/recovery.md", "An original that is not running cannot mark it"),
+    FileWasCopied: Manual("operate/remove-data.md", "A file that was copied to another document stays there"),
     FileOutlivedWindows: Manual("operate/attachment-store.md", "After it has lost its name, it stays until"),
 
     RepeatIsNotMarked: Bug("a stored response lacks `Idempotent-Replayed` if a leader fails during the repeated request"),

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::Value;
+use skerry_model::attachment::PART_BYTES;
 
 use super::super::excuse::Excuse;
 use super::super::ledger::Witness;
 use super::rights::is_only_for_office;
 use super::versions::JobVersion;
-use super::{JobLedger, Mark, mark_text};
+use super::{Erasure, JobLedger, Mark, mark_text};
 
 const NAME_PREFIX: &str = "skerry-file:";
 /// The field in which the office keeps a file for itself.
@@ -67,6 +68,26 @@ impl JobLedger {
     pub(crate) fn allow_removal_of_files(&mut self, restored_ms: i64) {
         let later = self.files.values_mut().filter(|file| file.stored_ms.is_none_or(|ms| ms > restored_ms));
         later.for_each(|file| file.may_be_removed = true);
+    }
+
+    /// Whether these bytes are a part of a file of `job` that a writer has copied to another job, which is not erased. Notes the excuse.
+    pub(crate) fn excuse_copy(&mut self, job: &str, bytes: &[u8]) -> bool {
+        // An object in a store has one more byte at its beginning.
+        let has_part = |content: &Bytes| {
+            content.chunks(PART_BYTES).any(|part| bytes.ends_with(part) && bytes.len() <= part.len() + 1)
+        };
+        let copies = self.files.iter().filter(|((other, _), file)| other != job && has_part(&file.content));
+        let copies = Vec::from_iter(copies.map(|(copy, _)| copy.clone()));
+        let kept =
+            copies.into_iter().find(|(other, _)| !matches!(self.job(other).erasure, Erasure::Acknowledged { .. }));
+        if let Some((other, name)) = &kept {
+            self.findings.excuse(
+                Excuse::FileWasCopied,
+                format!("{name} of job {job}"),
+                format!("job {other} has it too"),
+            );
+        }
+        kept.is_some()
     }
 
     pub(super) fn follow_files(&mut self, job: &str, before: &Value, version: &JobVersion) {

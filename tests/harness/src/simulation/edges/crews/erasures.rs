@@ -64,7 +64,7 @@ impl World {
             if named.iter().any(|copy| copy.kind == kind && copy.name == name) {
                 continue;
             }
-            let is_of_job = |(row, value): &Row| has_marker(row, key) || has_marker(value, key);
+            let is_of_job = |(row, value): &Row| has_marker(row, key) || is_leftover(company, value, key);
             if let Some((row, value)) = rows(disk).into_iter().find(is_of_job) {
                 let subject = format!("the row {:02x} of {name} with job {key}", row[0]);
                 let content = format!("{row:?}: {:.CONTENT_CHARS_MAX$}", format!("{value:?}"));
@@ -77,7 +77,7 @@ impl World {
 
     /// A copy of the cluster is out of reach.
     fn search_store(&self, company: &Company, key: &str, named: &[RemainingCopy]) {
-        let has_job = |(name, bytes): &(String, Bytes)| !name.starts_with(COPY_URL) && has_marker(bytes, key);
+        let has_job = |(name, bytes): &(String, Bytes)| !name.starts_with(COPY_URL) && is_leftover(company, bytes, key);
         for (name, bytes) in self.store.objects().into_iter().filter(has_job) {
             let kind = if name.starts_with(FILES_URL) { Holder::Store } else { Holder::Archive };
             // The archive keeps its rows until it is pruned, but not its files.
@@ -104,6 +104,10 @@ async fn status(desk: &Desk, erased: &[String]) -> Result<Named, client::Error> 
         named.insert(key.clone(), client.erasure_status(Some(&address(JOBS, key))).await?.copies);
     }
     Ok(named)
+}
+
+fn is_leftover(company: &Company, bytes: &Bytes, job: &str) -> bool {
+    has_marker(bytes, job) && !company.books().ledger.excuse_copy(job, bytes)
 }
 
 fn has_marker(bytes: &Bytes, job: &str) -> bool {

@@ -76,6 +76,32 @@ fn an_edge_erases_the_changes_that_the_deletion_of_their_collection_has_stranded
 }
 
 #[test]
+fn an_edge_erases_its_acknowledged_changes_to_a_deleted_collection() {
+    let (cluster, _, _) = shop();
+    let edge = Edge::start(&cluster, "van");
+    edge.synced();
+    assert_eq!(write(&edge.url(), "PATCH", "customers", "ann", &json!({ "phone": "555 0199" })), 200);
+    edge.synced();
+    let has_phone = || has_text(edge.data(), "555 0199");
+    assert!(has_phone());
+    cluster.cli(&["collection", "delete", "customers", "--yes"]).unwrap();
+    edge.synced();
+    cluster.cli(&["erase", "customers", "ann", "--yes"]).unwrap();
+    until("the edge to scrub its files", || {
+        drop(run(BINARIES.edge, &edge.url(), &["sync"]));
+        (!has_phone()).then_some(())
+    });
+}
+
+/// Whether a file below this path has the text.
+fn has_text(path: &std::path::Path, text: &str) -> bool {
+    match path.read_dir() {
+        Ok(all) => all.flatten().any(|entry| has_text(&entry.path(), text)),
+        Err(_) => memchr::memmem::find(&std::fs::read(path).unwrap_or_default(), text.as_bytes()).is_some(),
+    }
+}
+
+#[test]
 fn a_new_collection_takes_the_key_but_never_the_old_content() {
     let (cluster, url, _) = shop();
     cluster.cli(&["backup", "create", "--to", &backups(&cluster)]).unwrap();

@@ -4,7 +4,7 @@
 //! A stranded change becomes a notice without content. An unsent one is a link in a hash chain, so it stays until the core has
 //! refused it. Then the kept changes are deleted, and the database scrubs its files.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use skerry_channel::change::Change;
 use skerry_channel::message::Refusal;
@@ -31,11 +31,14 @@ pub(super) struct ScrubSchedule {
     has_changes: bool,
     /// Whether a document may have left the subscription while kept changes or responses have its content.
     pub(super) has_dropped: bool,
+    /// Whether kept changes or responses may have content of a deleted collection.
+    pub(super) has_deleted: bool,
 }
 
 impl ScrubSchedule {
     /// The last run may have left one undone.
-    pub(super) const AT_START: Self = Self { is_wanted: true, earliest_ms: 0, has_changes: true, has_dropped: true };
+    pub(super) const AT_START: Self =
+        Self { is_wanted: true, earliest_ms: 0, has_changes: true, has_dropped: true, has_deleted: true };
 }
 
 impl StoredDocument {
@@ -106,18 +109,50 @@ impl Replica {
         Ok(places.iter().filter_map(|place| self.address_of(place)).collect())
     }
 
-    /// The stranded changes with content whose collection is deleted. An erasure under the name of that collection covers them.
-    pub(crate) fn stranded_of_deleted(&self) -> Result<Vec<(Address, DocumentId)>, Error> {
-        let mut found = Vec::new();
+    /// The documents of deleted collections whose content other copies have. An erasure under the name of that collection covers them.
+    pub(crate) fn copies_of_deleted(&mut self) -> Result<BTreeMap<DocumentId, Address>, Error> {
+        let mut found = self.kept_of_deleted()?;
         for (place, _) in self.stranded_places.iter().filter(|(place, _)| self.known.by_id(place.collection).is_none())
         {
-            if found.last().is_none_or(|(_, last)| last != place)
+            if !found.contains_key(place)
                 && let Some(collection) = self.stranded_with_content(place)?.pop().and_then(|(_, row)| row.collection)
             {
-                found.push((Address { collection, key: place.key.clone() }, place.clone()));
+                found.insert(place.clone(), Address { collection, key: place.key.clone() });
             }
         }
         Ok(found)
+    }
+
+    /// Reads all kept changes and responses, unless none can be of a deleted collection.
+    fn kept_of_deleted(&mut self) -> Result<BTreeMap<DocumentId, Address>, Error> {
+        let mut found = BTreeMap::new();
+        let deleted = &self.identity.deleted;
+        if deleted.is_empty() || !self.scrub.has_deleted {
+            return Ok(found);
+        }
+        for kept in self.kept_slots(usize::MAX)? {
+            let place = self.kept_entry(kept)?.place()?;
+            if let Some(name) = deleted.get(&place.collection).filter(|_| self.known.by_id(place.collection).is_none())
+            {
+                found.insert(place.clone(), Address { collection: name.clone(), key: place.key });
+            }
+        }
+        self.table.for_each(VIEWS.all(), |_, row| {
+            let at = VIEWS.decode(&row)?.at;
+            let is_gone = self.place_of(&at).is_none();
+            if let Some((id, _)) = deleted.iter().rfind(|(_, name)| is_gone && **name == at.collection) {
+                found.insert(DocumentId { collection: *id, key: at.key.clone() }, at);
+            }
+            Ok::<_, Error>(())
+        })?;
+        // A pending change may still be acknowledged and kept.
+        self.scrub.has_deleted = !found.is_empty() || self.outbox.waiting_bytes() > 0;
+        Ok(found)
+    }
+
+    pub(crate) fn take_erased_of_deleted(&mut self, place: &DocumentId, at: &Address) -> Result<(), Error> {
+        self.remove_from_responses(at)?;
+        self.erase(place)
     }
 
     /// Reads all kept changes and responses, unless no document can have left.

@@ -390,6 +390,7 @@ impl Replica {
                 && self.identity.deleted.pop_first().is_some()
             {}
             self.identity.deleted.extend(gone);
+            self.scrub.has_deleted = true;
             self.put_identity();
         }
         self.make_engines();

@@ -16,11 +16,13 @@ impl Exchange {
         if !erased.is_empty() {
             self.owner.run(move |replica| erased.iter().try_for_each(|at| replica.take_erased(at))).await?;
         }
-        let mut stranded = self.owner.run(|replica| replica.stranded_of_deleted()).await?;
-        let erased = self.erased_among(&Vec::from_iter(stranded.iter().map(|(at, _)| at.clone()))).await?;
-        stranded.retain(|(at, _)| erased.contains(at));
-        if !stranded.is_empty() {
-            self.owner.run(move |replica| stranded.iter().try_for_each(|(_, place)| replica.erase(place))).await?;
+        let mut copies = self.owner.run(|replica| replica.copies_of_deleted()).await?;
+        let erased = self.erased_among(&Vec::from_iter(copies.values().cloned())).await?;
+        copies.retain(|_, at| erased.contains(at));
+        if !copies.is_empty() {
+            self.owner
+                .run(move |replica| copies.iter().try_for_each(|(place, at)| replica.take_erased_of_deleted(place, at)))
+                .await?;
         }
         Ok(())
     }

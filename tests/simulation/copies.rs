@@ -122,6 +122,7 @@ async fn make_copy(services: Services, kind: CopyKind) -> bool {
                 catalog: catalog.version,
                 timeline: Some(node.timeline()),
                 work: RefusedWork { time_ms, refusal, writes: vec![write] },
+                writer_rights: None,
             };
             node.log(shard, RepeatableEffect::ListWork(vec![work])).await.unwrap();
         }

@@ -6,7 +6,10 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 use skerry_api::access::Principal;
 use skerry_channel::limits::OFFERED_BYTES_MAX;
+use skerry_channel::refused::RefusedWrite;
 use skerry_channel::refused::{RefusedWork, Ticket, WorkFate, WorkReport};
+use skerry_channel::rights::Right;
+use skerry_model::attachment::Attachment;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{Origin, ShardId};
 
@@ -70,6 +73,13 @@ impl SyncService {
                 .all(|write| merges(&write.at.collection) && sender.rights.allow_writes_in(&write.at.collection))
                 && work.check().is_ok()
         };
+        let needs_rights = |work: &RefusedWork| {
+            let has_files = |write: &&RefusedWrite| Attachment::named_in(write.edit.json()).next().is_some();
+            let lacks_key = |write: &RefusedWrite| {
+                !sender.rights.include(&Right::to_read(write.at.collection.clone(), &write.at.key))
+            };
+            catalog.format >= Format::CUSTODY && work.writes.iter().filter(has_files).any(lacks_key)
+        };
         let mut by_home = BTreeMap::<_, Vec<_>>::new();
         for (ticket, work) in report.offers.iter().filter(|(_, work)| may_list(work)) {
             let home = self.node.shard_of(&work.writes[0].at.collection, &work.writes[0].at.key);
@@ -93,6 +103,7 @@ impl SyncService {
                         replica,
                         time_ms,
                         catalog: catalog.version,
+                        writer_rights: needs_rights(&work).then(|| Arc::clone(&sender.rights)),
                         work,
                     }
                 });

@@ -15,6 +15,7 @@ use super::TransactionService;
 use super::plan::Plan;
 use crate::documents::refused::not_listed;
 use crate::documents::write_path::panicked;
+use crate::evaluate::attachments::check_applied_files;
 use crate::evaluate::refused::{check_timeline, deleted_content, restate};
 use crate::evaluate::storage_problem;
 use crate::node::limits::EVALUATIONS_MAX;
@@ -31,6 +32,7 @@ impl TransactionService {
         for _ in 0..EVALUATIONS_MAX {
             let (shard, listed) =
                 documents.find_work(Arc::clone(&sender.rights), id).await?.ok_or_else(|| not_listed(id))?;
+            let listed = Arc::new(listed);
             let mut actions = Vec::with_capacity(listed.work.writes.len());
             for write in &listed.work.writes {
                 actions.push(self.action(&listed, write).await.map_err(|problem| problem.about(&write.at))?);
@@ -49,7 +51,7 @@ impl TransactionService {
         Err(Problem::unavailable(Outcome::NotProposed, "the documents change too fast: try again"))
     }
 
-    async fn action(&self, listed: &ListedWork, write: &RefusedWrite) -> Result<(Address, Action), Problem> {
+    async fn action(&self, listed: &Arc<ListedWork>, write: &RefusedWrite) -> Result<(Address, Action), Problem> {
         let (documents, at) = (&self.0.documents, &write.at);
         let present = match documents.get(at.clone(), Consistency::Linearizable).await {
             Err(problem) if problem.kind == ProblemKind::DocumentNotFound => None,
@@ -73,11 +75,22 @@ impl TransactionService {
         let (view, plugins) =
             (present.map(|read| read.view), context.catalog.digest(&collection.policy).into_iter().collect());
         let weight = listed.work.bytes() + view.as_ref().map_or(0, |view| view.bytes().len());
-        let (write, replica) = (write.clone(), listed.replica.clone());
+        let write = write.clone();
+        let listed = Arc::clone(listed);
         let job = move || {
             let deleted =
                 deleted_content(&rows, collection.id, &write.at.key).map_err(|error| storage_problem(&error))?;
-            restate(&context, &collection, (&write, &replica), (view.as_ref(), deleted.as_ref()))
+            let result = restate(&context, &collection, (&write, &listed.replica), (view.as_ref(), deleted.as_ref()))?;
+            if let Some(result) = &result {
+                check_applied_files(
+                    &rows,
+                    (&context, &collection),
+                    (&listed, &write),
+                    result,
+                    [view.as_ref(), deleted.as_ref()],
+                )?;
+            }
+            Ok::<_, Problem>(result)
         };
         let action = match documents.evaluator().run(plugins, weight, job).await.ok_or_else(panicked)?? {
             Some(write) => Action::Write(WriteRequest { conditions, ..write.into() }),

@@ -4,23 +4,27 @@
 //! A right to a key covers all versions, and so all files of a document. Such a writer needs no check.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use skerry_channel::authority::{RuleUse, Scope};
+use skerry_channel::authority::{Authority, RuleUse, Scope, Signature};
+use skerry_channel::refused::RefusedWrite;
 use skerry_model::attachment::Attachment;
 use skerry_model::document::View;
+use skerry_model::engine::{self, Author, MergeDocument, Write};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::ConflictReport;
-use skerry_model::{Scn, VersionId, engine};
+use skerry_model::{Scn, VersionId};
 use skerry_store::{Limit, OrderedStore};
 
 use super::limits::{NAMING_BYTES_MAX, NAMING_VERSIONS_MAX, PROOF_BYTES_MAX, PROOF_VERSIONS_MAX};
 use super::rights::{WriteRights, may_read};
-use super::{WorkingDocument, chooser, report_conflicts, storage_problem};
+use super::{Context, WorkingDocument, chooser, report_conflicts, storage_problem};
 use crate::shard::DocumentId;
-use crate::shard::catalog::Catalog;
+use crate::shard::catalog::{Catalog, Collection};
 use crate::shard::format::Format;
 use crate::shard::keys::attachment::{self, StoredFile};
 use crate::shard::keys::erasure;
+use crate::shard::keys::refused::ListedWork;
 use crate::shard::read::{self, VersionedView};
 
 pub const NEWEST: VersionId = VersionId::last_of(Scn::from_bits(u64::MAX));
@@ -132,6 +136,7 @@ impl NameHistory {
     pub fn allows(&self, writer: &str, name: &Attachment, row: Option<&StoredFile>) -> bool {
         // One party may upload a file, and another one write its name for the first time.
         let is_new = !self.has_named(name)
+            && row.is_none_or(|row| row.last_named.is_none())
             && match (row, self.searched) {
                 (Some(row), Searched::Since(since)) => since.millis() <= row.upload.began_ms,
                 (None, Searched::Since(_)) | (_, Searched::Found | Searched::All) => true,
@@ -149,12 +154,11 @@ impl WriteRights<'_> {
     pub(super) fn check_files(
         self,
         rows: &dyn OrderedStore,
-        working: &WorkingDocument,
+        (working, author): (&WorkingDocument, &Author),
         view: Option<&View>,
         conflicts: u32,
     ) -> Result<(), Problem> {
         let catalog = &self.context.catalog;
-        let RuleUse::Judge(signature) = self.checks.rule else { return Ok(()) };
         if !self.checks.scope.is_by_content() || catalog.format < Format::CUSTODY || catalog.file_store().is_none() {
             return Ok(());
         }
@@ -167,13 +171,33 @@ impl WriteRights<'_> {
         for name in names_in(working.view.as_ref()) {
             added.remove(&name);
         }
-        let id = working.place();
+        self.check_added_files(rows, (working, author), added)
+    }
+
+    fn check_added_files(
+        self,
+        rows: &dyn OrderedStore,
+        (working, author): (&WorkingDocument, &Author),
+        added: BTreeSet<Attachment>,
+    ) -> Result<(), Problem> {
+        let RuleUse::Judge(signature) = self.checks.rule else { return Ok(()) };
         let mut hidden = added;
+        // A link brings changes without the versions that they have made in the other cluster.
+        let shared = working.document().and_then(MergeDocument::json).filter(|_| self.collection.shared().is_some());
+        let named_elsewhere = shared.filter(|_| !hidden.is_empty()).map(|json| json.files_named_by_others(author));
+        let named_elsewhere = named_elsewhere.unwrap_or_default();
         for depth in [Depth::Recent, Depth::Thorough] {
-            hidden = self.hidden_among(rows, working, signature.name(), hidden, depth)?;
+            if hidden.is_empty() {
+                return Ok(());
+            }
+            let history =
+                NameHistory::read(rows, self.checks.scope, &self.context.catalog, &working.place(), &hidden, depth);
+            let mut history = history.map_err(|error| storage_problem(&error))?;
+            history.named.extend(&named_elsewhere);
+            hidden = self.without_proof(rows, working, signature.name(), &history, hidden)?;
         }
         if !hidden.is_empty() {
-            hidden = &hidden - &self.names_in_stored_conflicts(rows, &id)?;
+            hidden = &hidden - &self.names_in_stored_conflicts(rows, &working.place())?;
         }
         hidden.first().map_or(Ok(()), |name| {
             let detail = format!(
@@ -185,24 +209,18 @@ impl WriteRights<'_> {
     }
 
     /// The names for which the history and the rows of the files give `writer` no proof.
-    fn hidden_among(
+    fn without_proof(
         self,
         rows: &dyn OrderedStore,
         working: &WorkingDocument,
         writer: &str,
+        history: &NameHistory,
         names: BTreeSet<Attachment>,
-        depth: Depth,
     ) -> Result<BTreeSet<Attachment>, Problem> {
-        if names.is_empty() {
-            return Ok(names);
-        }
         let id = working.place();
-        let failed = |error| storage_problem(&error);
-        let history =
-            NameHistory::read(rows, self.checks.scope, &self.context.catalog, &id, &names, depth).map_err(failed)?;
         let mut hidden = BTreeSet::new();
         for name in names {
-            let row = attachment::read(rows, &id, &name).map_err(failed)?;
+            let row = attachment::read(rows, &id, &name).map_err(|error| storage_problem(&error))?;
             let last_named = row.as_ref().and_then(|row| row.last_named.as_ref());
             if !history.allows(writer, &name, row.as_ref()) && !self.could_read(working, last_named)? {
                 hidden.insert(name);
@@ -232,6 +250,45 @@ impl WriteRights<'_> {
         let report = report_conflicts(rows, self.context, (self.collection, key), (&head, &seen))?;
         Ok(names_in_report(&report).collect())
     }
+}
+
+/// Checks the names that refused work would add, under the rights of its writer. Its applier may have more. `result` is the write that
+/// applies `refused`, and `known` are the present and the deleted content.
+///
+/// # Errors
+/// A problem of the kind `not-allowed` if the work would open a file for its writer.
+pub fn check_applied_files(
+    rows: &dyn OrderedStore,
+    (context, collection): (&Context, &Collection),
+    (listed, refused): (&ListedWork, &RefusedWrite),
+    result: &Write,
+    known: [Option<&View>; 2],
+) -> Result<(), Problem> {
+    let Some(rights) = &listed.writer_rights else { return Ok(()) };
+    let of_work = BTreeSet::from_iter(Attachment::named_in(refused.edit.json()));
+    let known = BTreeSet::from_iter(known.into_iter().flat_map(names_in));
+    let added = &(&BTreeSet::from_iter(Attachment::named_in_write(result)) & &of_work) - &known;
+    if added.is_empty() {
+        return Ok(());
+    }
+    let (working, _) = WorkingDocument::load(rows, context, collection, &refused.at.key, None)?;
+    let scope = Scope::ByContent(Arc::clone(rights));
+    let authority = Authority::Client { signature: Signature::new(&listed.writer, rights), scope };
+    let checked = WriteRights::new(&authority, context, collection).check_added_files(
+        rows,
+        (&working, &context.core_in(collection)),
+        added,
+    );
+    checked.map_err(|problem| match problem.kind {
+        ProblemKind::NotAllowed => Problem::new(
+            ProblemKind::Refused,
+            format!(
+                "the work cannot be applied, because it names a removed file that {} could not read",
+                listed.writer
+            ),
+        ),
+        _ => problem,
+    })
 }
 
 /// The names in the candidates of all conflicts. Ancestors do not count, because a writer can start a conflict on any earlier version.

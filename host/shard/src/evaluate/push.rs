@@ -410,7 +410,7 @@ impl DocumentPush<'_> {
             repair(self.context, self.collection, working, self.resolver, &before, &mut deltas);
             let new = settled_view(self.context, self.collection, working, self.resolver, &mut deltas)?;
             self.rights.check_result(working.key(), new.view.as_ref())?;
-            self.rights.check_files(self.rows, working, new.view.as_ref(), new.conflicts.open())?;
+            self.rights.check_files(self.rows, (working, self.author), new.view.as_ref(), new.conflicts.open())?;
             let next = NextVersion { rights: self.rights, working, new: &new };
             next.check_pushed(self.push, changes)?;
             self.rights.judge_merged(working, &deltas[..pushed], new.view.as_ref())?;

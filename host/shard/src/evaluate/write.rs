@@ -195,7 +195,7 @@ fn strict(
         }
     };
     rights.check_result(working.key(), view.as_ref())?;
-    rights.check_files(rows, working, view.as_ref(), 0)?;
+    rights.check_files(rows, (working, &context.core), view.as_ref(), 0)?;
     if let Some(schema) = rights.schema()? {
         schema.check_write_with(&|| present_view(rows, collection, working), view.as_ref())?;
     }
@@ -276,7 +276,7 @@ fn merge(
     }
     let new = settled_view(context, collection, working, resolver.as_ref(), &mut deltas).and_then(|new| {
         rights.check_result(working.key(), new.view.as_ref())?;
-        rights.check_files(rows, working, new.view.as_ref(), new.conflicts.open())?;
+        rights.check_files(rows, (working, circumstances.author), new.view.as_ref(), new.conflicts.open())?;
         let next = NextVersion { rights, working, new: &new };
         let view = new.view.as_ref();
         if is_checked {

@@ -87,6 +87,7 @@ pub(super) fn effects() -> Vec<(&'static str, RepeatableEffect)> {
         catalog: CATALOG,
         timeline: Some(TIMELINE),
         work: refused_work(),
+        writer_rights: None,
     };
     let erasures = vec![erasure("1", ErasureScope::History), erasure("2", ErasureScope::Document)];
     let file = |change| RepeatableEffect::File(Box::new(change));

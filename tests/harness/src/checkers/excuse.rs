@@ -54,6 +54,7 @@ excuses! {
     WorkOfErasedJob: Manual("operate/remove-data.md", "An erased key takes no write again"),
     WorkInDoubt: Manual("develop/refused-work.md", "work from before a restore or recovery can be neither applied nor retried"),
     ResolverRefusesWork: Manual("develop/refused-work.md", "If it refuses, fails or asks which whole document to keep"),
+    WorkNamesHiddenFile: Manual("develop/attachments.md", "Otherwise the office cannot apply that work either."),
     RetriedAfterLoss: Manual("develop/refused-work.md", "The core may have it, or get it back, so it could count twice."),
     UnnoticedDrill: Manual("operate/recovery.md", "An original that is not running cannot mark it"),
     FileWasCopied: Manual("operate/remove-data.md", "A file that was copied to another document stays there"),

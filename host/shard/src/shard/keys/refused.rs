@@ -1,9 +1,12 @@
 //! The [refused work](skerry_channel::refused) that a shard lists. A second row counts each entry against its writer. A consumed id
 //! leaves a small row for good, because its edge may return after any time.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use skerry_channel::refused::{RefusedWork, WorkFate};
+use skerry_channel::rights::Rights;
 use skerry_model::attachment::Attachment;
 use skerry_model::request::Address;
 use skerry_model::{CatalogVersion, Nonce, Origin, Timeline};
@@ -27,6 +30,9 @@ pub struct ListedWork {
     #[serde(default)]
     pub timeline: Option<Timeline>,
     pub work: RefusedWork,
+    /// Only if the work names files, and these rights do not cover all files of its documents. Since format 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writer_rights: Option<Arc<Rights>>,
 }
 
 /// What a writer may still list in a shard.

@@ -29,6 +29,10 @@ pub(crate) struct FileEntry {
     pub(crate) is_lost: bool,
     /// Whether it was made for the field [`INTERNAL`], and no technician could read a version that has it there.
     pub(crate) is_internal: bool,
+    /// Whether a version of its job has named it. Only then can a device know its name.
+    pub(crate) was_named: bool,
+    /// The writes in which technicians have named it while it was internal.
+    pub(crate) borrowed_in: Vec<Mark>,
     /// Since when its job does not name it, in milliseconds since 1970. `None` while it does.
     pub(crate) unnamed_since_ms: Option<i64>,
     /// The longest time after which it got its name, or got it back.
@@ -98,8 +102,15 @@ impl JobLedger {
             let file = self.file(job, name);
             let unnamed_ms = file.unnamed_since_ms.take().map_or(0, |since_ms| version.now_ms - since_ms);
             file.longest_unnamed = file.longest_unnamed.max(Duration::from_millis(unnamed_ms.unsigned_abs()));
+            file.was_named = true;
             file.is_internal &= version.content[INTERNAL] != name || is_only_for_office(&version.content);
         }
+    }
+
+    /// Whether one of these writes names an internal file, or a technician may have seen such a write and saved its name again.
+    pub(crate) fn has_hidden_name(&self, job: &str, marks: &[Mark]) -> bool {
+        let borrowed = self.files.iter().filter(|((of, _), _)| of == job).flat_map(|(_, file)| &file.borrowed_in);
+        borrowed.min().is_some_and(|first| marks.iter().any(|mark| mark >= first))
     }
 
     /// Judges that a technician has got the bytes of a file.

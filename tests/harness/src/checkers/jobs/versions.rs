@@ -108,6 +108,12 @@ impl JobLedger {
         }
         if history.newest.is_null() && history.waits {
             self.note_lost_question(history, &version, &shown);
+        } else if history.waits && version.conflicts == 0 && version.writer == Writer::Core {
+            // A link has brought a further delete and creation, after the question had come back with its job.
+            for mark in history.arrived().filter(|mark| !shown.contains(mark)) {
+                let write = self.write(mark);
+                write.has_lost_question |= write.has_met_delete;
+            }
         }
         if version.is_erased {
             self.check_erasure(key);

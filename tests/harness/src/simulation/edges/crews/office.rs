@@ -387,6 +387,8 @@ impl Desk {
             Some(Excuse::SpliceCannotBeApplied)
         } else if says("the resolver cannot decide") || says("the resolver leaves a decision") {
             self.company.has(Feature::Questions).then_some(Excuse::ResolverRefusesWork)
+        } else if says("it names a removed file") {
+            ledger.has_hidden_name(job, marks).then_some(Excuse::WorkNamesHiddenFile)
         } else if says("it changes a document that does not exist") {
             Some(Excuse::PatchNeedsDocument)
         } else {

@@ -267,12 +267,13 @@ impl Visit {
     async fn borrow_file(&self, key: &str) -> bool {
         let borrowed = {
             let files = &self.company.books().ledger.files;
-            let internal =
-                files.iter().find(|((job, _), file)| job == key && file.is_internal && file.witness.is_some());
+            let internal = files.iter().find(|((job, _), file)| job == key && file.is_internal && file.was_named);
             internal.map(|((_, name), _)| name.clone())
         };
         let Some(name) = borrowed else { return false };
-        let is_stored = self.write(key, self.company.patch(about(key), json!({}), name.clone().into()), None).await;
+        let edit = self.company.patch(about(key), json!({}), name.clone().into());
+        self.company.books().ledger.file(key, &name).borrowed_in.push(edit.mark);
+        let is_stored = self.write(key, edit, None).await;
         drop(self.edge.sync_now().await);
         self.read_file(key, &name).await;
         is_stored

@@ -94,7 +94,7 @@ fn an_edge_erases_its_acknowledged_changes_to_a_deleted_collection() {
 }
 
 /// Whether a file below this path has the text.
-fn has_text(path: &std::path::Path, text: &str) -> bool {
+fn has_text(path: &Path, text: &str) -> bool {
     match path.read_dir() {
         Ok(all) => all.flatten().any(|entry| has_text(&entry.path(), text)),
         Err(_) => memchr::memmem::find(&std::fs::read(path).unwrap_or_default(), text.as_bytes()).is_some(),

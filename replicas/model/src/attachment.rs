@@ -56,6 +56,11 @@ impl Attachment {
             .filter_map(|at| Self::at_start(&json[at..]))
     }
 
+    /// The hexadecimal digits behind each prefix of a name, in any bytes.
+    pub(crate) fn hashes_in(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+        memchr::memmem::find_iter(bytes, PREFIX).filter_map(|at| bytes[at + PREFIX.len()..].get(..2 * DIGEST_BYTES))
+    }
+
     fn at_start(text: &[u8]) -> Option<Self> {
         let (digits, rest) = text.strip_prefix(PREFIX.as_bytes())?.split_at_checked(2 * DIGEST_BYTES)?;
         let mut hash = Digest::default();

@@ -184,7 +184,8 @@ impl WriteRights<'_> {
         let mut hidden = added;
         // A link brings changes without the versions that they have made in the other cluster.
         let shared = working.document().and_then(MergeDocument::json).filter(|_| self.collection.shared().is_some());
-        let named_elsewhere = shared.filter(|_| !hidden.is_empty()).map(|json| json.files_named_by_others(author));
+        let named_elsewhere =
+            shared.filter(|_| !hidden.is_empty()).map(|json| json.files_named_by_others(author, &hidden));
         let named_elsewhere = named_elsewhere.unwrap_or_default();
         for depth in [Depth::Recent, Depth::Thorough] {
             if hidden.is_empty() {
@@ -256,7 +257,7 @@ impl WriteRights<'_> {
 /// applies `refused`, and `known` are the present and the deleted content.
 ///
 /// # Errors
-/// A problem of the kind `not-allowed` if the work would open a file for its writer.
+/// A problem of the kind `refused` if the work would open a file for its writer.
 pub fn check_applied_files(
     rows: &dyn OrderedStore,
     (context, collection): (&Context, &Collection),

@@ -53,13 +53,16 @@ impl Basis<'_> {
 }
 
 impl JsonDocument {
-    /// The names of files in the changes of all other replicas, whether or not a view has ever shown them.
+    /// The names among `wanted` that a change of another replica contains, whether or not a view has ever shown them.
     #[doc(hidden)]
     #[must_use]
-    pub fn files_named_by_others(&self, author: &Author) -> BTreeSet<Attachment> {
+    pub fn files_named_by_others(&self, author: &Author, wanted: &BTreeSet<Attachment>) -> BTreeSet<Attachment> {
         let changes = self.document.get_changes(&[]);
         let of_others = changes.iter().filter(|change| !change.actor_id().to_bytes().starts_with(&author.actor));
-        of_others.flat_map(|change| Attachment::named_in(change.raw_bytes())).collect()
+        // A change has no delimiter after a value, so the next value could pass for further digits of the size.
+        let mut hashes = BTreeSet::new();
+        hashes.extend(of_others.flat_map(|change| Attachment::hashes_in(change.raw_bytes())));
+        wanted.iter().filter(|name| hashes.contains(name.hash().as_bytes())).copied().collect()
     }
 
     /// The actor for a write. Each change of an actor must build on the one before it. So a write to past heads that

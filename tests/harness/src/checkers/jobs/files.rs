@@ -107,10 +107,16 @@ impl JobLedger {
         }
     }
 
-    /// Whether one of these writes names an internal file, or a technician may have seen such a write and saved its name again.
-    pub(crate) fn has_hidden_name(&self, job: &str, marks: &[Mark]) -> bool {
-        let borrowed = self.files.iter().filter(|((of, _), _)| of == job).flat_map(|(_, file)| &file.borrowed_in);
-        borrowed.min().is_some_and(|first| marks.iter().any(|mark| mark >= first))
+    /// Whether these writes may name a file that no retained version shows to their writer. Either a technician has borrowed a name before
+    /// them, or the job has lost a file for longer than the windows keep its versions.
+    pub(crate) fn has_hidden_name(&self, job: &str, marks: &[Mark], now_ms: i64) -> bool {
+        let is_borrowed =
+            |file: &FileEntry| file.borrowed_in.first().is_some_and(|first| marks.iter().any(|mark| mark >= first));
+        let is_forgotten = |file: &FileEntry| {
+            let unnamed = file.unnamed_since_ms.map(|since_ms| Duration::from_millis(now_ms.abs_diff(since_ms)));
+            file.was_named && unnamed.zip(self.history).is_some_and(|(unnamed, history)| unnamed > history)
+        };
+        self.files.iter().any(|((of, _), file)| of == job && (is_borrowed(file) || is_forgotten(file)))
     }
 
     /// Judges that a technician has got the bytes of a file.

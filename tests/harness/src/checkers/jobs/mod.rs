@@ -73,6 +73,8 @@ pub(crate) struct JobLedger {
     pub(crate) losses: u32,
     /// The shortest time for which a cluster keeps a file that has lost its name.
     pub(crate) unnamed_files_kept: Option<Duration>,
+    /// The shortest time for which a cluster keeps old versions.
+    history: Option<Duration>,
     /// Indexed by their marks.
     writes: Vec<WriteEntry>,
     jobs: BTreeMap<String, JobEntry>,
@@ -110,7 +112,8 @@ pub(crate) enum Erasure {
 }
 
 impl JobLedger {
-    pub(crate) fn add_cluster(&mut self, is_linked: bool, unnamed_files_kept: Duration) {
+    pub(crate) fn add_cluster(&mut self, is_linked: bool, history: Duration, unnamed_files_kept: Duration) {
+        self.history = self.history.into_iter().chain([history]).min();
         self.is_linked = is_linked;
         self.unnamed_files_kept = self.unnamed_files_kept.into_iter().chain([unnamed_files_kept]).min();
     }

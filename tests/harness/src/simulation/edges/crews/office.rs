@@ -375,7 +375,8 @@ impl Desk {
 
     /// Why work can never be applied. After any other problem the office tries again, so that the world fails if the problem stays.
     fn excuse_for_refusal(&self, problem: &Problem, job: Option<&str>, marks: &[Mark]) -> Option<Excuse> {
-        let ledger = &self.company.books().ledger;
+        let books = self.company.books();
+        let ledger = &books.ledger;
         let job = job?;
         // These refusals have one kind and no `Reason`, so only their words tell them apart.
         let says = |words| problem.kind == ProblemKind::Refused && problem.detail.contains(words);
@@ -388,7 +389,7 @@ impl Desk {
         } else if says("the resolver cannot decide") || says("the resolver leaves a decision") {
             self.company.has(Feature::Questions).then_some(Excuse::ResolverRefusesWork)
         } else if says("it names a removed file") {
-            ledger.has_hidden_name(job, marks).then_some(Excuse::WorkNamesHiddenFile)
+            ledger.has_hidden_name(job, marks, books.now_ms).then_some(Excuse::WorkNamesHiddenFile)
         } else if says("it changes a document that does not exist") {
             Some(Excuse::PatchNeedsDocument)
         } else {

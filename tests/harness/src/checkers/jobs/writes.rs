@@ -98,6 +98,8 @@ pub(crate) struct Outcome {
     pub(crate) listed: BTreeSet<Mark>,
     /// The jobs of which a cluster reports that a write has counted twice.
     pub(crate) reported_doubles: BTreeSet<String>,
+    /// The counters of hours of which a cluster reports that a write has counted twice.
+    pub(crate) reported_double_hours: BTreeSet<String>,
     pub(crate) hours: BTreeMap<String, u64>,
 }
 
@@ -204,6 +206,13 @@ impl JobLedger {
             Some(excuse) if found <= 1 => self.findings.excuse(excuse, self.name(mark), evidence),
             _ if found == 1 && self.jobs[&write.intent.job].is_erased_in_drill => {
                 self.findings.excuse(Excuse::UnnoticedDrill, self.name(mark), evidence);
+            }
+            _ if found > 1 && outcome.reported_double_hours.contains(counter) => {
+                self.findings.excuse(
+                    Excuse::DoubleIsListed,
+                    self.name(mark),
+                    "a cluster lists its counter as repeated",
+                );
             }
             _ if found == 0 && write.has_come_with_base => {
                 self.findings.excuse(Excuse::DetourWritesItsBase, self.name(mark), evidence);

@@ -257,9 +257,11 @@ impl World {
         let candidates = self.ask_each_cluster("reading the conflicts", async |desk| desk.candidates().await)?;
         let mut outcome = Outcome { candidates: candidates.into_values().flatten().collect(), ..Outcome::default() };
         for listing in self.listed()? {
-            let Some(key) = listing.document.strip_prefix(JOBS).and_then(|rest| rest.strip_prefix('/')) else {
-                continue;
-            };
+            let key_in = |collection| listing.document.strip_prefix(collection)?.strip_prefix('/');
+            if let Some(counter) = key_in(HOURS).filter(|_| listing.cause == ListingCause::Repeated) {
+                outcome.reported_double_hours.insert(counter.to_owned());
+            }
+            let Some(key) = key_in(JOBS) else { continue };
             if listing.cause == ListingCause::Repeated {
                 outcome.reported_doubles.insert(key.to_owned());
             } else {

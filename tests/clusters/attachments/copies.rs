@@ -155,8 +155,9 @@ fn refused_work_opens_no_removed_file() {
     let edge = teams.edge(&teams.north);
     assert_eq!(write(&edge.url(), "PATCH", "orders", "1", &json!({ "notes": costing.name })), 200);
     until("the listed work", || teams.operator(&["stranded", "list"]).contains("orders/1").then_some(()));
-    let listed: Value = serde_json::from_str(&teams.operator(&["stranded", "list", "--json"])).unwrap();
-    let apply = ["stranded", "apply", listed["stranded"][0]["id"].as_str().unwrap()];
+    let listed = teams.operator(&["stranded", "list"]);
+    let is_id = |word: &&str| word.len() == 32 && word.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let apply = ["stranded", "apply", listed.split_whitespace().find(is_id).unwrap()];
     let refusal = teams.cluster.cli_through(&teams.socket, &apply).unwrap_err();
     assert!(refusal.contains("a removed file"), "{refusal}");
     assert_eq!(costing.status_for(&teams.north, &teams.core, "orders/1"), 404);

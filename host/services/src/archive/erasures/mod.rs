@@ -1,5 +1,5 @@
 //! The ledger of erasures. Each shard has a row for each erasure, for good, and every backup gets a [`Marker`] of it. A marker
-//! applies to each collection of its name that was born before it ([`Lives`](crate::shard::catalog::lives::Lives)).
+//! applies to each collection of its name that was born before it ([`Lives`]).
 //!
 //! - A restore of any moment repeats the erasures of all timelines except forks (`roll_call.rs`), before its node can start.
 //! - A running cluster repeats only those of its own timeline and of its ancestors. So a practice restore erases nothing in the original.

@@ -85,6 +85,8 @@ pub(crate) struct JobLedger {
 /// The requests about a whole job.
 #[derive(Debug, Default)]
 pub(crate) struct JobEntry {
+    /// Whether its erasure was acknowledged before one of several linked clusters deleted the collection.
+    has_erasure_in_deleted: bool,
     pub(crate) erasure: Erasure,
     /// Whether a practice restore has erased the job, and the original was lost before it had noticed that restore.
     pub(crate) is_erased_in_drill: bool,

@@ -13,6 +13,7 @@ use super::super::super::{HEAL_US_MAX, World};
 use super::company::{Company, JOBS, OPERATOR, address};
 use super::desk::Desk;
 use super::watch::content;
+use crate::checkers::excuse::Excuse;
 use crate::checkers::jobs::{Erasure, marker, marks_in};
 use crate::shows_text;
 use crate::simulation::store::{COPY_URL, FILES_URL};
@@ -36,7 +37,12 @@ impl World {
             if let Some(shown) =
                 self.leaders().map(|node| content(&node, &address(JOBS, &key))).find(|job| !job.is_null())
             {
-                return Err(format!("the erased job {key} is {shown}"));
+                let evidence = format!("the erased job {key} is {shown}");
+                if !company.books().ledger.may_miss_erasure(&key) {
+                    return Err(evidence);
+                }
+                company.findings.excuse(Excuse::LinkedRestoreMissesErasure, format!("job {key}"), evidence);
+                continue;
             }
             erased.push(key);
         }

@@ -77,6 +77,7 @@ pub mod schemas;
 pub mod selectors;
 #[cfg(feature = "http")]
 pub mod serve;
+#[cfg(feature = "http")]
 #[doc(hidden)]
 pub mod settings;
 mod settle;

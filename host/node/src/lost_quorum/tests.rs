@@ -206,7 +206,7 @@ async fn applied_records_count() {
     disk.crash();
     check_recovered(&disk);
     let shard = &folder(&disk).survivor().unwrap().shards[0];
-    assert_eq!((shard.applied, shard.reached.last.unwrap().index), (Some(id(5, 40)), 44));
+    assert_eq!((shard.applied, shard.reached.last.unwrap().index), (Some(id(5, 40)), 47));
     assert!(shard.reached.catalog.collection(&"tools".parse().unwrap()).is_some());
 }
 
@@ -243,7 +243,7 @@ async fn steps_that_only_another_shard_has_are_kept() {
     check_recovered(&disk);
     let shards = folder(&disk).survivor().unwrap().shards;
     assert_eq!(shards[0].reached.catalog.collections().count(), 2);
-    assert_eq!(shards[0].reached.catalog.version.get(), 4, "two collections, two nodes gone");
+    assert_eq!(shards[0].reached.catalog.version.get(), 6, "two collections, two nodes gone, the format, the ancestor");
     assert_eq!(shards[1].reached.catalog.version.get(), 2, "its leader carries the others there");
 }
 

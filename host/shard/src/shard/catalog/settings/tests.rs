@@ -101,9 +101,10 @@ fn a_collection_that_is_created_again_inherits_no_setting() {
 }
 
 #[test]
-fn a_linked_cluster_gets_every_setting_but_the_expiry() {
+fn a_linked_cluster_gets_every_setting_and_its_expiry_stays_paused() {
     let linked = after(&cluster(2), following());
-    assert_eq!(linked.settings(&orders()), Some(CollectionSettings { expiry: None, ..every_setting() }));
+    assert_eq!(linked.settings(&orders()), Some(every_setting()));
+    assert_eq!(linked.active_expiry(&orders(), TIMELINE), None);
 }
 
 #[test]
@@ -120,7 +121,7 @@ fn the_past_has_the_rule_that_a_link_has_brought() {
     store.commit(batch, Durability::Synced).unwrap();
     let before_deletion = Scn::at_millis(catalog.version.get() - 1);
     let past = rows::of_collection_at::<read::Error>(&store, &orders(), before_deletion).unwrap();
-    assert_eq!(past.settings(&orders()), Some(CollectionSettings { expiry: None, ..every_setting() }));
+    assert_eq!(past.settings(&orders()), Some(every_setting()));
     let id = past.collection(&orders()).unwrap().id;
     assert!(rows::foreign_birth::<read::Error>(&store, id).unwrap().is_some());
 }

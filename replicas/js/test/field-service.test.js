@@ -226,11 +226,12 @@ test("the field-service app in Chromium", async (t) => {
   await step("a photo that is named before its upload appears when it arrives", async () => {
     const photos = (await core.get("orders", "52b9")).photos;
     const [, larger] = Object.values(photos).sort((one, other) => one.split(":")[2] - other.split(":")[2]);
-    // A file belongs to one document, so the radiator lacks this one.
-    const radiator = documentPath("orders", "e6d0");
-    await core.must("PATCH", radiator, { photos: { late: larger } });
+    const picture = Buffer.concat([await core.attachment("orders", "52b9", larger), Buffer.from([0])]);
+    // No document names this file yet, so the core has no source from which to copy it.
+    const late = await core.attach("orders", "52b9", picture);
+    await core.must("PATCH", documentPath("orders", "e6d0"), { photos: { late } });
     await dee.shows("order-e6d0", /Photo not sent yet/);
-    await core.attach("orders", "e6d0", await core.attachment("orders", "52b9", larger));
+    await core.attach("orders", "e6d0", picture);
     await dee.hasPhotos(1200, 1300, 1300);
   });
 

@@ -6,6 +6,8 @@ use std::process::Command;
 use serde_json::{Value, json};
 use skerry_tests::processes::{Cluster, Edge, Process, free_port, http, until};
 
+use super::link_claims::revert;
+use super::recover::copy;
 use super::requests::{BINARIES, create, read, write};
 
 /// Archives the cluster in a folder, and returns its URL.
@@ -495,4 +497,35 @@ fn a_lost_cluster_returns_with_everything_that_was_archived() {
         let (_, backups) = http(&format!("{restored}/v1/backups"), "GET", None).unwrap();
         (!backups["backups"].as_array()?.is_empty()).then_some(())
     });
+}
+
+#[test]
+fn a_cluster_on_older_folders_leaves_the_lost_writes_in_its_archive() {
+    // The new log ends before or after the lost one.
+    for new_writes in [1, 40] {
+        let mut cluster = Cluster::start(BINARIES, 1, 1);
+        let url = archive(&cluster);
+        create(&cluster.url(0), "items", "lww");
+        let restart = |cluster: &mut Cluster, act: fn(&Path, &Path)| {
+            cluster.kill(0);
+            act(&cluster.data(0), &cluster.folder().join("older"));
+            cluster.start_node(0);
+            cluster.ready();
+        };
+        let put = |cluster: &Cluster, key: &str, times: u64| {
+            (0..times).for_each(|n| assert!(write(&cluster.url(0), "PUT", "items", key, &json!({ "n": n })) < 300));
+        };
+        restart(&mut cluster, copy);
+        put(&cluster, "lost", 20);
+        cluster.cli(&["restore-point", "create", "before"]).unwrap();
+        restart(&mut cluster, revert);
+        put(&cluster, "new", new_writes);
+
+        let refusal = cluster.cli(&["restore-point", "create", "after"]).unwrap_err();
+        assert!(refusal.contains("runs on older folders"), "{refusal}");
+        let (_node, copy) = restored(&cluster, &url, "before", &["--copy"]);
+        assert_eq!(read(&copy, "items", "lost"), Some(json!({ "n": 19 })));
+        cluster.cli(&["backup", "archive", &format!("{url}-new")]).unwrap();
+        cluster.cli(&["restore-point", "create", "after"]).unwrap();
+    }
 }

@@ -135,6 +135,7 @@ impl ArchiveService {
         loop {
             let Some(url) = shard.state.catalog().archive.clone() else { return Ok(()) };
             let store = self.open(&url).await?;
+            self.check_archive_once(&store, &url).await?;
             let archived = archived::read::<read::Error>(&shard.state.store())?;
             let to = match archived {
                 Some(archived) if archived.scn >= scn => return Ok(()),
@@ -200,7 +201,17 @@ impl ArchiveService {
 
     /// The segment after `from`, if this node's log has it.
     pub(super) async fn make_segment(&self, shard: &Shard, from: ArchivedLog) -> Result<Option<Finished>, Error> {
-        let end = shard.state.progress().index + 1;
+        self.make_segment_up_to(shard, from, shard.state.progress().index).await
+    }
+
+    /// `last` is an applied entry. A full segment ends earlier.
+    pub(super) async fn make_segment_up_to(
+        &self,
+        shard: &Shard,
+        from: ArchivedLog,
+        last: u64,
+    ) -> Result<Option<Finished>, Error> {
+        let end = last + 1;
         if end <= from.index + 1 {
             return Err(Error::Cluster("this node has not applied the entries to archive yet".to_owned()));
         }

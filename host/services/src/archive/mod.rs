@@ -30,6 +30,7 @@
 //!   another end. Segments may overlap, since only committed entries are archived.
 //! - A leader whose log begins later asks the other nodes to store the segment. If no node has the entries, there is a
 //!   gap: the archive begins anew, with another base backup.
+//! - A cluster that runs on older folders stores nothing more (`fork.rs`).
 //!
 //! `log.rs` does this. `backups.rs` makes the base backups, `inventory.rs` notices lost objects, `encryption.rs` encrypts the
 //! objects, and `restore.rs` reads the archive.
@@ -57,6 +58,7 @@ pub mod encryption;
 pub(crate) mod erasures;
 pub(crate) mod files;
 pub mod folder;
+mod fork;
 pub mod inventory;
 pub mod limits;
 mod log;
@@ -217,6 +219,8 @@ struct Inner {
     options: Options,
     /// The store that was opened last, with its URL.
     open: Mutex<Option<(String, Store)>>,
+    /// The URL of the archive in which this node has found no later state of the cluster.
+    checked: Mutex<Option<String>>,
     files: files::OpenFiles,
     /// In the order of the shards.
     shards: Vec<ShardArchive>,
@@ -239,6 +243,7 @@ impl ArchiveService {
             node,
             options,
             open: Mutex::default(),
+            checked: Mutex::default(),
             files: files::OpenFiles::default(),
             marked: Mutex::default(),
             shards,
@@ -274,7 +279,8 @@ impl ArchiveService {
             self.repair_markers(&url, false).await?;
             return Ok(self.note_loss(&store).await?);
         }
-        self.claim(&url).await?;
+        let store = self.claim(&url).await?;
+        self.check_not_forked(&store).await.map_err(refused)?;
         // The folder may have been emptied since it was last used.
         self.0.marked.lock().retain(|(marked, _), _| *marked != url);
         self.set(Some(url)).await

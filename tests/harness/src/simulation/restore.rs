@@ -25,7 +25,6 @@ use super::machine::{Machine, SimulatedClock, SimulatedRandom};
 use super::store::{ARCHIVE_URL, FILES_URL};
 use super::storm::Storm;
 use crate::checkers::Shown;
-use crate::checkers::excuse::Excuse;
 use crate::checkers::loss::Loss;
 
 #[derive(Debug, Clone)]
@@ -266,17 +265,6 @@ impl World {
                     return Ok(Some((at, disk)));
                 }
                 Err(error @ restore::Error::NodeGone(_)) => wrong = error.to_string(),
-                Err(error @ restore::Error::Differs { .. })
-                    if let Some(company) =
-                        self.company().filter(|_| self.faults.of(FaultKind::ClusterReverted) > 0) =>
-                {
-                    company.findings.excuse(
-                        Excuse::ArchiveKeepsLostFuture,
-                        format!("the restore to {moment:?}"),
-                        error,
-                    );
-                    return Ok(None);
-                }
                 Err(error) => return Err(format!("the archive was not restored to {moment:?}: {error}")),
             }
         }

@@ -181,10 +181,10 @@ impl Cities {
         self.world.perhaps_cut_off(&mut self.random);
         self.note("reverted");
         self.world.revert(copies)?;
-        if !self.world.edges.has_devices() {
+        if !self.world.edges.has_devices() && !self.world.is_archived {
             return Ok(());
         }
-        // Edges that know a later state of their core stop, and tell the operator to run `skerry recover`.
+        // Edges and archives that know a later state of their core stop, and tell the operator to run `skerry recover`.
         self.endure(BETWEEN_US_MAX)?;
         self.restore_within(RETRY_US_MAX)
     }

@@ -11,6 +11,7 @@ use skerry_host::archive::names::SegmentName;
 use skerry_model::ShardId;
 use skerry_model::request::Address;
 use skerry_tests::simulation::faults::Flaw;
+use skerry_tests::simulation::store::ARCHIVE_URL;
 use skerry_tests::simulation::{Archived, Setup, World};
 
 const SOON: Duration = Duration::from_secs(60);
@@ -106,7 +107,7 @@ fn check(create: Create) -> Result<(), String> {
     };
     set(&mut paused, None);
     write(&mut paused, 5);
-    set(&mut paused, Some("again"));
+    set(&mut paused, Some(ARCHIVE_URL));
     write(&mut paused, 5);
     create(&mut paused, "bridged")?;
     let newest = objects(&paused, &bases(&paused)).into_iter().rfind(|name| name.ends_with("manifest")).unwrap();

@@ -25,7 +25,7 @@ use super::faults::{Counts, FaultKind};
 const SLOW_MS_MAX: u64 = 3_000;
 
 /// The URL of the archive. Any other URL is the name of a folder beside its objects.
-pub(super) const ARCHIVE_URL: &str = "a simulated store";
+pub const ARCHIVE_URL: &str = "a simulated store";
 /// The store of attachments that the nodes of a world share.
 pub(super) const FILES_URL: &str = "files";
 /// The default store of attachments in a copy of the cluster.

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use skerry_tests::processes::{Cluster, Edge, http, run, until};
 
+use super::lifecycle::has_text;
 use super::link_promises::mesh_with;
 use super::requests::{BINARIES, create, read, write};
 use super::restore::restored;
@@ -91,14 +92,6 @@ fn an_edge_erases_its_acknowledged_changes_to_a_deleted_collection() {
         drop(run(BINARIES.edge, &edge.url(), &["sync"]));
         (!has_phone()).then_some(())
     });
-}
-
-/// Whether a file below this path has the text.
-fn has_text(path: &Path, text: &str) -> bool {
-    match path.read_dir() {
-        Ok(all) => all.flatten().any(|entry| has_text(&entry.path(), text)),
-        Err(_) => memchr::memmem::find(&std::fs::read(path).unwrap_or_default(), text.as_bytes()).is_some(),
-    }
 }
 
 #[test]
@@ -194,4 +187,25 @@ fn the_expiry_waits_visibly_at_a_new_home() {
     until("the pause", || expiry(&munich, "visits")["paused"].as_str().filter(|it| it.contains("new home")).map(drop));
     set_expiry(&mesh.cities[1], "visits");
     until("the old home to learn of it", || expiry(&berlin, "visits")["paused"].is_null().then_some(()));
+}
+
+#[test]
+fn an_erasure_holds_if_the_home_restores_the_collection_before_it_arrives() {
+    let (mesh, [berlin, munich]) = mesh_with(&[("customers", "lww")]);
+    let put = |name: &str| json!({ "put": format!("customers/{name}"), "value": { "name": name } });
+    let both = json!({ "write": [put("ann"), put("bob")] });
+    let (_, answer) = http(&format!("{berlin}/v1/transactions"), "POST", Some(&both)).unwrap();
+    mesh.until_current();
+    mesh.cut_off(&[0]);
+    mesh.cities[1].cli(&["erase", "customers", "ann", "--yes"]).unwrap();
+    mesh.cities[0].cli(&["collection", "delete", "customers", "--yes"]).unwrap();
+    mesh.cities[0].cli(&["restore", "--collection", "customers", "--at", answer["scn"].as_str().unwrap()]).unwrap();
+    assert_eq!(write(&berlin, "PUT", "customers", "bob", &json!({ "restored": true })), 200);
+    mesh.heal();
+    for url in [&berlin, &munich] {
+        let get = |key: &str| http(&format!("{url}/v1/collections/customers/documents/{key}"), "GET", None).unwrap();
+        until("the restored collection", || (get("bob").1["restored"] == true).then_some(()));
+        until("the erasure", || (get("ann").0 == 404).then_some(()));
+        check_only_bob(url, "customers");
+    }
 }

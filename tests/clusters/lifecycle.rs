@@ -18,9 +18,14 @@ const KEPT: &str = "h5Pj0Ft8Al3Oe7Iu2Zs9Rk4Vy6Bq1Mw";
 const MINUTE: Duration = Duration::from_secs(60);
 
 fn files_have(path: &Path, text: &str) -> bool {
-    match std::fs::read_dir(path) {
-        Ok(folder) => folder.flatten().any(|entry| files_have(&entry.path(), text)),
-        Err(_) => String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).contains(&text[8..24]),
+    has_text(path, &text[8..24])
+}
+
+/// Whether a file below this path has the text.
+pub(super) fn has_text(path: &Path, text: &str) -> bool {
+    match path.read_dir() {
+        Ok(all) => all.flatten().any(|entry| has_text(&entry.path(), text)),
+        Err(_) => memchr::memmem::find(&std::fs::read(path).unwrap_or_default(), text.as_bytes()).is_some(),
     }
 }
 

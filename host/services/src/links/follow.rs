@@ -31,7 +31,8 @@ pub(super) enum Followed {
 }
 
 impl LinkService {
-    pub(super) async fn follow(&self, theirs: SharedCatalog) -> Result<Followed, Problem> {
+    pub(super) async fn follow(&self, mut theirs: SharedCatalog) -> Result<Followed, Problem> {
+        let originals = theirs.take_originals();
         let mut clashes = Vec::new();
         let steps = self.node.newest_catalog().await?.steps_to_follow(theirs);
         for step in &steps {
@@ -46,6 +47,11 @@ impl LinkService {
             };
             if let (Err(reason), true) = (taken, clashes.len() < CLASHES_MAX) {
                 clashes.push(reason.chars().take(REFUSAL_CHARS_MAX).collect());
+            }
+        }
+        for original in originals {
+            if let Some(change) = self.catalog().inheritance(original) {
+                self.node.take_step(change, &Conditions::default()).await?;
             }
         }
         Ok(Followed::Done { clashes })

@@ -29,11 +29,13 @@ use std::sync::OnceLock;
 
 use serde::{Deserialize, Serialize};
 use skerry_channel::message;
+use skerry_model::Scn;
 use skerry_model::archive::WhenFull;
 use skerry_model::automerge_id::Inbox;
 use skerry_model::document::View;
 use skerry_model::limits::{CATALOG_BYTES_MAX, COLLECTIONS_MAX};
 use skerry_model::policy::{EngineKind, Policy, World};
+use skerry_model::request::Address;
 use skerry_model::{CatalogVersion, ClusterId, CollectionId, CollectionName, NodeId, Origin, PluginDigest, PluginName};
 
 use self::indexes::{IndexId, IndexStep, Indexes};
@@ -43,6 +45,7 @@ use self::rules::RuleEntry;
 use self::schemas::SchemaEntry;
 use self::settings::{CollectionOptions, CollectionSettings};
 use self::shared::Sharing;
+use super::DocumentId;
 use super::format::{Format, is_default};
 use super::raft::NodeAddress;
 use crate::shard::limits::ENDED_COLLECTIONS_MAX;
@@ -88,6 +91,9 @@ pub struct Catalog {
     /// How often each expiry was set or removed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     expiry_revisions: BTreeMap<CollectionName, u64>,
+    /// For each restored collection, the SCN at which its original was created.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    originals: BTreeMap<CollectionName, Scn>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     file_store: Option<attachments::FileStore>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -383,6 +389,13 @@ impl Catalog {
     pub fn collection_by_id(&self, id: CollectionId) -> Option<(&CollectionName, &Collection)> {
         let index = || self.collections.iter().map(|(name, collection)| (collection.id, name.clone())).collect();
         self.collections.get_key_value(self.names.0.get_or_init(index).get(&id)?)
+    }
+
+    /// `None` if the document's collection is deleted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn address_of(&self, (collection, key): &DocumentId) -> Option<Address> {
+        self.collection_by_id(*collection).map(|(name, _)| Address { collection: name.clone(), key: key.clone() })
     }
 
     /// The collection in which Automerge clients create documents.

@@ -195,7 +195,9 @@ impl Catalog {
                 self.file_store().is_some_and(|store| store.is_default && store.holder != Some(*node))
             }
             CatalogChange::Setting(SettingStep::Custody(step)) => self.check_custody_step(step),
-            CatalogChange::Setting(SettingStep::InheritErasures { .. }) => true,
+            CatalogChange::Setting(SettingStep::InheritErasures { name, since }) => {
+                self.is_older_original(name, *since)
+            }
             CatalogChange::Setting(SettingStep::Together { name, parts }) => return self.necessary_parts(name, parts),
         };
         Ok(is_necessary.then_some(change))
@@ -228,8 +230,7 @@ impl Catalog {
             SettingStep::EndMove(_) => next.file_store = self.file_store().map(FileStore::without_sources),
             SettingStep::SetHolder(node) => next.file_store.iter_mut().for_each(|store| store.holder = Some(*node)),
             SettingStep::Custody(step) => next.take_custody_step(step),
-            // `Lives` reads it from the row of the step.
-            SettingStep::InheritErasures { .. } => {}
+            SettingStep::InheritErasures { name, since } => next.set_original(name, *since),
             SettingStep::Together { name: _, parts } => {
                 for part in parts {
                     next = Self { version: self.version, ..next.after_change(part) };

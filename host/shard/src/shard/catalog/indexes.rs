@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use skerry_model::index::IndexDefinition;
 use skerry_model::limits::CATALOG_BYTES_MAX;
-use skerry_model::{CollectionId, CollectionName, IndexName};
+use skerry_model::{CollectionId, CollectionName, IndexName, Scn};
 use skerry_query::Index;
 use skerry_query::limits::INDEXES_MAX;
 
+use super::change::{CatalogChange, SettingStep};
 use super::expiry::ExpiryEntry;
 use super::rules::RuleEntry;
-use super::shared::Birth;
+use super::shared::{Birth, SharedCatalog};
 use super::{Catalog, Collection, links};
 use crate::shard::format::{Format, is_default};
 
@@ -36,7 +37,7 @@ pub struct DeclaredIndex {
     pub index: Index,
 }
 
-/// The indexes, the write rule and the expiry of a collection, as one cluster tells them to another.
+/// The indexes, the write rule, the expiry and the origin of a collection, as one cluster tells them to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedIndexes {
     birth: Birth,
@@ -46,6 +47,28 @@ pub struct SharedIndexes {
     pub(super) rule: RuleEntry,
     #[serde(default, skip_serializing_if = "is_default")]
     expiry: ExpiryEntry,
+    /// When the original of a restored collection was created. It is logged as a step of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    original: Option<Scn>,
+}
+
+/// A linked cluster has restored a collection.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SharedOriginal {
+    name: CollectionName,
+    birth: Birth,
+    since: Scn,
+}
+
+impl SharedCatalog {
+    #[doc(hidden)]
+    pub fn take_originals(&mut self) -> Vec<SharedOriginal> {
+        let of_collection = |(name, entry): (&CollectionName, &mut SharedIndexes)| {
+            Some(SharedOriginal { name: name.clone(), birth: entry.birth, since: entry.original.take()? })
+        };
+        self.indexes.iter_mut().filter_map(of_collection).collect()
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,12 +169,27 @@ impl Catalog {
             let definitions = known.indexes.definitions().cloned().collect();
             let rule = self.rules.get(name).cloned().unwrap_or_default();
             let expiry = self.expiry_entry(name);
-            let has_any = !is_default(&known.indexes) || !is_default(&rule) || !is_default(&expiry);
+            let original = self.originals.get(name).copied();
+            let has_any =
+                !is_default(&known.indexes) || !is_default(&rule) || !is_default(&expiry) || original.is_some();
             has_any.then(|| {
-                (name.clone(), SharedIndexes { birth, revision: known.indexes.revision, definitions, rule, expiry })
+                (
+                    name.clone(),
+                    SharedIndexes { birth, revision: known.indexes.revision, definitions, rule, expiry, original },
+                )
             })
         });
         shared.collect()
+    }
+
+    /// The change by which this cluster's own erasures apply to a collection that a linked cluster has restored. That cluster may
+    /// never have got them. `None` if they apply already, or if this cluster has another collection of that name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn inheritance(&self, SharedOriginal { name, birth, since }: SharedOriginal) -> Option<CatalogChange> {
+        let is_new =
+            self.format >= Format::CUSTODY && self.has_birth(&name, &birth) && self.is_older_original(&name, since);
+        is_new.then(|| SettingStep::InheritErasures { name, since }.into())
     }
 
     pub(super) fn check_shared_indexes(
@@ -246,7 +284,6 @@ mod tests {
     use super::*;
     use crate::shard::catalog::CatalogStep;
     use crate::shard::catalog::links::{LinkStep, OwnCluster};
-    use crate::shard::catalog::shared::SharedCatalog;
     use crate::shard::keys;
 
     fn orders() -> CollectionName {

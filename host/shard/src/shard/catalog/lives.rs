@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use skerry_model::{CatalogVersion, CollectionId, CollectionName, Scn};
 
-use super::CatalogStep;
 use super::change::{CatalogChange, SettingStep};
 use super::links::LinkStep;
+use super::{Catalog, CatalogStep};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Life {
@@ -87,6 +87,18 @@ impl Lives {
                 }
                 (CatalogChange::Base(_) | CatalogChange::Setting(_), _) => {}
             }
+        }
+    }
+}
+
+impl Catalog {
+    pub(super) fn is_older_original(&self, name: &CollectionName, since: Scn) -> bool {
+        self.collections.contains_key(name) && self.originals.get(name).is_none_or(|known| since < *known)
+    }
+
+    pub(super) fn set_original(&mut self, name: &CollectionName, since: Scn) {
+        if self.is_older_original(name, since) {
+            self.originals.insert(name.clone(), since);
         }
     }
 }

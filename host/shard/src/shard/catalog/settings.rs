@@ -101,6 +101,7 @@ impl Catalog {
             rules,
             expiries,
             expiry_revisions,
+            originals,
             restores,
             links,
             version: _,
@@ -119,6 +120,7 @@ impl Catalog {
         rules.remove(name);
         expiries.remove(name);
         expiry_revisions.remove(name);
+        originals.remove(name);
         if let Some(shared) = collections.remove(name).as_ref().and_then(Collection::shared) {
             links.ended.insert(shared.birth, End::Deleted);
         }

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::super::excuse::Excuse;
 use super::super::ledger::Witness;
 use super::super::loss::Loss;
-use super::Erasure;
 use super::{HOURS, JOBS, JobLedger, Mark, mark_text};
 
 /// Where a write leaves its mark.
@@ -146,15 +145,6 @@ impl JobLedger {
     /// Notes that a shard has deleted the collection of the jobs.
     pub(crate) fn note_deleted_collection(&mut self) {
         self.writes.iter_mut().for_each(|write| write.is_of_deleted_collection = true);
-        // A cluster that has erased a job hears of the deletion only now.
-        let is_linked = self.is_linked;
-        let erased = self.jobs.values_mut().filter(|job| matches!(job.erasure, Erasure::Acknowledged { .. }));
-        erased.for_each(|job| job.has_erasure_in_deleted |= is_linked);
-    }
-
-    /// Whether the erasure of a job may have stayed in a linked cluster's copy of a collection that its home had deleted.
-    pub(crate) fn may_miss_erasure(&mut self, job: &str) -> bool {
-        self.job(job).has_erasure_in_deleted
     }
 
     /// Whether content of a job with these marks can be from a deleted collection.

@@ -13,7 +13,6 @@ use super::super::super::{HEAL_US_MAX, World};
 use super::company::{Company, JOBS, OPERATOR, address};
 use super::desk::Desk;
 use super::watch::content;
-use crate::checkers::excuse::Excuse;
 use crate::checkers::jobs::{Erasure, marker, marks_in};
 use crate::shows_text;
 use crate::simulation::store::{COPY_URL, FILES_URL};
@@ -37,12 +36,7 @@ impl World {
             if let Some(shown) =
                 self.leaders().map(|node| content(&node, &address(JOBS, &key))).find(|job| !job.is_null())
             {
-                let evidence = format!("the erased job {key} is {shown}");
-                if !company.books().ledger.may_miss_erasure(&key) {
-                    return Err(evidence);
-                }
-                company.findings.excuse(Excuse::LinkedRestoreMissesErasure, format!("job {key}"), evidence);
-                continue;
+                return Err(format!("the erased job {key} is {shown}"));
             }
             erased.push(key);
         }

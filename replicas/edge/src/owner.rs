@@ -61,7 +61,7 @@ pub(crate) struct Owner {
 struct Shared {
     executor: Executor,
     counts: watch::Sender<Counts>,
-    claims: watch::Sender<u64>,
+    copy_requests: watch::Sender<u64>,
     verdicts: watch::Sender<u64>,
     changes: broadcast::Sender<Address>,
     commits: watch::Sender<u64>,
@@ -82,7 +82,7 @@ impl Owner {
         let shared = Arc::new(Shared {
             executor: Executor::new(runs),
             counts: watch::Sender::new(replica.counts()),
-            claims: watch::Sender::default(),
+            copy_requests: watch::Sender::default(),
             changes: broadcast::Sender::new(limits::CHANGES_MAX),
             verdicts: watch::Sender::default(),
             commits: watch::Sender::new(replica.commits()),
@@ -178,9 +178,9 @@ impl Owner {
         self.shared.verdicts.subscribe()
     }
 
-    /// Notified after each commit that has a new claim to a file.
-    pub(crate) fn claims(&self) -> watch::Receiver<u64> {
-        self.shared.claims.subscribe()
+    /// Notified after each commit that has a new request for a copy of a file.
+    pub(crate) fn copy_requests(&self) -> watch::Receiver<u64> {
+        self.shared.copy_requests.subscribe()
     }
 
     /// The documents that change from now on.
@@ -315,8 +315,8 @@ fn publish(replica: &mut Replica, shared: &Shared) {
     shared.verdicts.send_if_modified(|published| std::mem::replace(published, ended) != ended);
     let commits = replica.commits();
     shared.commits.send_if_modified(|published| std::mem::replace(published, commits) != commits);
-    let claims = replica.claims_made();
-    shared.claims.send_if_modified(|published| std::mem::replace(published, claims) != claims);
+    let copy_requests = replica.copy_requests_made();
+    shared.copy_requests.send_if_modified(|published| std::mem::replace(published, copy_requests) != copy_requests);
     let counts = replica.counts();
     shared.counts.send_if_modified(|published| {
         let changed = *published != counts;

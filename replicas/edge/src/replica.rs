@@ -377,7 +377,7 @@ pub struct Replica {
     committed: BTreeSet<DocumentId>,
     latest: LatestTime,
     running: RunningTime,
-    claims_made: u64,
+    copy_requests_made: u64,
     /// The running time at which the oldest kept change was acknowledged, in milliseconds; 0 if unknown, `None` if no
     /// change is kept.
     oldest_kept_ms: Option<u64>,
@@ -593,7 +593,7 @@ impl Replica {
             committed: BTreeSet::new(),
             latest,
             running,
-            claims_made: 0,
+            copy_requests_made: 0,
             oldest_kept_ms: Some(0),
             oldest_tombstone_ms: Some(0),
             stubs: None,

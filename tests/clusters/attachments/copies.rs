@@ -96,7 +96,7 @@ fn a_name_from_another_team_stays_pending_when_an_administrator_saves_the_form()
         &json!({ "team": "south", "photo": secret.name, "paid": true }).to_string(),
     ]);
 
-    // A later claim shows that the job has passed the first one.
+    // A later request shows that the job has passed the first one.
     let late = Sample::new(teams.cluster.folder(), 200);
     for key in ["3", "4"] {
         assert_eq!(teams.put(&teams.south, key, &json!({ "team": "south", "photo": late.name })), 201);
@@ -118,7 +118,7 @@ fn an_offline_edge_moves_files_that_it_has_and_files_that_it_has_never_read() {
     let moved = json!({ "write": [{ "put": "orders/1", "value": order }, { "delete": "orders/draft" }] });
     assert_eq!(http(&format!("{}/v1/transactions", edge.url()), "POST", Some(&moved)).unwrap().0, 200);
     assert_eq!(own.status(&edge.url(), "orders/1"), 200);
-    until("the count of two uploads and one claim", || (progress(&edge)["unsent"] == 3).then_some(()));
+    until("the count of two uploads and one requested copy", || (progress(&edge)["unsent"] == 3).then_some(()));
 
     edge.restart();
     at_edge(&edge, &["sync"]);

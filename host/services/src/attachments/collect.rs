@@ -335,10 +335,9 @@ impl AttachmentService {
 }
 
 /// The address of a document, if its collection is shared.
-pub(super) fn shared_address(shard: &Shard, (id, key): &DocumentId) -> Option<Address> {
+pub(super) fn shared_address(shard: &Shard, id: &DocumentId) -> Option<Address> {
     let catalog = shard.state.catalog();
-    let (name, _) = catalog.collection_by_id(*id).filter(|(_, known)| known.shared().is_some())?;
-    Some(Address { collection: name.clone(), key: key.clone() })
+    catalog.address_of(id).filter(|at| catalog.collection(&at.collection).is_some_and(|known| known.shared().is_some()))
 }
 
 async fn head_of(shard: &Shard, file: &StoredFile) -> Answer<Option<VersionId>> {

@@ -1,7 +1,7 @@
 //! Copies a file into a document when a writer copies its name there. A file belongs to one document, so the bytes are stored again.
 //!
-//! The writer *claims* the file: a core node does that before each write, and an edge after the sync of its change. The core looks for
-//! a document in which the writer may read the file. If there is none yet, or the copy takes long, the claim is logged with the
+//! The writer *requests a copy*: a core node does that before each write, and an edge after the sync of its change. The core looks for
+//! a document in which the writer may read the file. If there is none yet, or the copy takes long, the request is logged with the
 //! writer's rights, and the leader of the shard goes on trying.
 
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ use skerry_model::request::Address;
 use skerry_store::{Direction, KeyRange};
 use tokio::time::timeout;
 
-use super::limits::{CLAIM_POLL, COPY_WAIT_MAX};
+use super::limits::{COPY_REQUEST_POLL, COPY_WAIT_MAX};
 use super::naming::history_of;
 use super::transfer::{FileUser, Holder, Supply};
 use super::{AttachmentService, read_rows};
@@ -29,32 +29,32 @@ use crate::node::maintenance::{Duty, Job, Step};
 use crate::node::refused::Refused;
 use crate::shard::format::Format;
 use crate::shard::keys::attachment::{self, StoredFile};
-use crate::shard::keys::file_notes::{self, Claimant, FileClaim, FileNote};
+use crate::shard::keys::file_notes::{self, CopyRequest, FileNote, Requester};
 use crate::shard::log_effect::RepeatableEffect;
 use crate::shard::transaction::earlier;
 use crate::shard::{DocumentId, read};
 
-struct ClaimedFiles {
+struct RequestedCopies {
     service: AttachmentService,
     shard: Arc<Shard>,
-    /// The claims that are left in this pass.
+    /// The requests that are left in this pass.
     rest: KeyRange,
-    /// The first claim that has failed in this pass. It does not stop the others.
+    /// The first request that has failed in this pass. It does not stop the others.
     failure: Option<Refused>,
 }
 
-impl Job for ClaimedFiles {
+impl Job for RequestedCopies {
     fn step(&mut self) -> BoxFuture<'_, Result<Step, Refused>> {
         Box::pin(async move {
             let range = self.rest.clone();
-            let claims = read_rows(&self.shard, move |rows| file_notes::claims(rows, &range, FILES_STEP)).await?;
-            let Some(last) = claims.last() else {
-                self.rest = file_notes::all_claims();
+            let requests = read_rows(&self.shard, move |rows| file_notes::requests(rows, &range, FILES_STEP)).await?;
+            let Some(last) = requests.last() else {
+                self.rest = file_notes::all_requests();
                 return self.failure.take().map_or(Ok(Step::Done), Err);
             };
             self.rest = self.rest.clone().behind(last.key(), Direction::Forward);
-            for claim in claims {
-                if let Err(problem) = self.service.pursue(&self.shard, claim).await {
+            for request in requests {
+                if let Err(problem) = self.service.pursue(&self.shard, request).await {
                     self.failure.get_or_insert(problem.into());
                 }
             }
@@ -65,7 +65,7 @@ impl Job for ClaimedFiles {
 
 impl AttachmentService {
     /// Gives a document the files among `names` that it lacks, as far as the sender may read them elsewhere.
-    pub(super) async fn claim(
+    pub(super) async fn request_copies(
         &self,
         sender: &Principal,
         at: Address,
@@ -77,21 +77,20 @@ impl AttachmentService {
         if catalog.format < Format::CUSTODY {
             return Ok(());
         }
-        let mut names = BTreeSet::from_iter(names);
+        let mut waiting = BTreeSet::from_iter(names);
         // Most writes name only files that their document has, and they need no read barrier.
-        if let Some(collection) = catalog.collection(&at.collection).filter(|_| naming == Naming::Later) {
-            names = lacking(shard, (collection.id, at.key.clone()), names, naming).await?;
-        }
-        if names.is_empty() {
+        if let Some(collection) = catalog.collection(&at.collection).filter(|_| naming == Naming::Later)
+            && lacking(shard, (collection.id, at.key.clone()), waiting.clone(), naming).await?.is_empty()
+        {
             return Ok(());
         }
         let holder = self.holder(FileUser::Client(sender), at, None).await?;
         if shard.state.catalog().file_store().is_none() {
             return Ok(());
         }
-        holder.check_delivery(naming, &Vec::from_iter(names.iter().copied())).await?;
-        let mut waiting = lacking(shard, holder.id.clone(), names, naming).await?;
-        let claimant = Claimant {
+        holder.check_delivery(naming, &Vec::from_iter(waiting.iter().copied())).await?;
+        waiting = lacking(shard, holder.id.clone(), waiting, naming).await?;
+        let requester = Requester {
             writer: sender.signature().name().to_owned(),
             rights: Arc::clone(&sender.rights),
             since: self.node.next_scn(shard),
@@ -99,7 +98,7 @@ impl AttachmentService {
         let copy_all = async {
             for name in waiting.clone() {
                 // After a failure, the job tries again and reports it.
-                if holder.copy_from_source(&claimant, name).await == Ok(true) {
+                if holder.copy_from_source(&requester, name).await == Ok(true) {
                     waiting.remove(&name);
                 }
             }
@@ -107,37 +106,43 @@ impl AttachmentService {
         if timeout(COPY_WAIT_MAX, copy_all).await.is_ok() && waiting.is_empty() {
             return Ok(());
         }
-        let note = FileNote::Claim { claimant, document: holder.id, names: Vec::from_iter(waiting) };
+        let note = FileNote::RequestCopies { requester, document: holder.id, names: Vec::from_iter(waiting) };
         self.node.log(shard, RepeatableEffect::NoteFiles(note)).await
     }
 
-    pub(super) fn copy_claimed_files(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
+    pub(super) fn copy_requested_files(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
         let service = self.clone();
-        let new_job = move |shard| ClaimedFiles {
+        let new_job = move |shard| RequestedCopies {
             service: service.clone(),
             shard,
-            rest: file_notes::all_claims(),
+            rest: file_notes::all_requests(),
             failure: None,
         };
-        self.node.maintain_shard(Duty::CopyClaimedFiles, shard, CLAIM_POLL, new_job)
+        self.node.maintain_shard(Duty::CopyRequestedFiles, shard, COPY_REQUEST_POLL, new_job)
     }
 
-    /// Ends a claim once the document has the file or is gone, or once no offline edge can deliver a source any more.
-    async fn pursue(&self, shard: &Shard, claim: FileClaim) -> Answer<()> {
-        let id = claim.document.clone();
+    /// Ends a request once the document has the file or is gone, or once no offline edge can deliver a source any more.
+    async fn pursue(&self, shard: &Shard, request: CopyRequest) -> Answer<()> {
+        let id = request.document.clone();
         let head = read_rows(shard, move |rows| read::head(rows, id.0, &id.1)).await?;
-        let is_open = claim.claimant.since
+        let is_open = request.requester.since
             >= earlier(self.node.retention_now()?, self.documents.retention.rejoin_window)
             && head.is_none_or(|head| !head.is_erased());
-        if let Some(at) = address_of(shard, &claim.document).filter(|_| is_open) {
-            let holder =
-                Holder { service: self, sender: FileUser::Core, at, shard, id: claim.document.clone(), as_of: NEWEST };
-            let has_file = holder.row(claim.name).await?.is_some_and(|row| row.is_complete());
-            if !has_file && !holder.copy_from_source(&claim.claimant, claim.name).await? {
+        if let Some(at) = shard.state.catalog().address_of(&request.document).filter(|_| is_open) {
+            let holder = Holder {
+                service: self,
+                sender: FileUser::Core,
+                at,
+                shard,
+                id: request.document.clone(),
+                as_of: NEWEST,
+            };
+            let has_file = holder.row(request.name).await?.is_some_and(|row| row.is_complete());
+            if !has_file && !holder.copy_from_source(&request.requester, request.name).await? {
                 return Ok(());
             }
         }
-        self.node.log(shard, RepeatableEffect::NoteFiles(FileNote::EndClaim(Box::new(claim)))).await
+        self.node.log(shard, RepeatableEffect::NoteFiles(FileNote::EndRequest(Box::new(request)))).await
     }
 
     /// A complete file of this name that a scope may read.
@@ -166,29 +171,29 @@ impl AttachmentService {
         id: DocumentId,
         name: Attachment,
     ) -> Answer<Option<LocatedFile>> {
-        let Some(at) = address_of(shard, &id) else { return Ok(None) };
+        let Some(at) = shard.state.catalog().address_of(&id) else { return Ok(None) };
         self.node.be_current(shard, Some(&at)).await?;
         let document = id.clone();
         let row = read_rows(shard, move |rows| attachment::read(rows, &document, &name)).await?;
         let Some(row) = row.filter(StoredFile::is_complete) else { return Ok(None) };
         let file = FileId { at, name };
-        // An edge may copy a name, and then delete the source or hand it over.
-        let is_readable = self.is_readable(shard, scope, &id, &file, NEWEST).await?
-            || history_of(shard, scope, &id, name).await?.is_readable(&name);
+        // An edge may copy a name, and then delete the source or hand it over. So any retained version counts.
+        let is_readable = history_of(shard, scope, &id, name).await?.is_readable(&name)
+            || self.is_readable(shard, scope, &id, &file, NEWEST).await?;
         let is_source = is_readable && !self.is_erased(shard, &row).await?;
         Ok(is_source.then_some(LocatedFile { shard: shard.id, at: file.at, row }))
     }
 }
 
 impl Holder<'_> {
-    /// Returns `false` if the claimant may read the file nowhere.
-    async fn copy_from_source(&self, claimant: &Claimant, name: Attachment) -> Answer<bool> {
+    /// Returns `false` if the requester may read the file nowhere.
+    async fn copy_from_source(&self, requester: &Requester, name: Attachment) -> Answer<bool> {
         let service = self.service;
-        let scope = Scope::ByContent(Arc::clone(&claimant.rights));
+        let scope = Scope::ByContent(Arc::clone(&requester.rights));
         let Some(source) = service.find_source(&scope, name).await? else { return Ok(false) };
         let objects = service.store().await?;
         let new = self.new_row(name, source.row.list.clone(), self.new_upload()).await?;
-        let supply = Supply::Bytes(&claimant.writer);
+        let supply = Supply::Bytes(&requester.writer);
         let (upload, missing) = self.offer(&objects, &new, supply).await?;
         let copy_part = async |part| {
             let _permit = service.archive.files().uploaded.acquire().await;
@@ -225,9 +230,4 @@ async fn lacking(
         Ok(lacking)
     })
     .await
-}
-
-fn address_of(shard: &Shard, (id, key): &DocumentId) -> Option<Address> {
-    let catalog = shard.state.catalog();
-    catalog.collection_by_id(*id).map(|(name, _)| Address { collection: name.clone(), key: key.clone() })
 }

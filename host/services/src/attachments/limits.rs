@@ -26,5 +26,5 @@ pub(super) const VERIFIED_DOCUMENTS_STEP: usize = 64;
 pub(super) const LINK_LAG_TOLERATED: Duration = Duration::from_secs(10);
 /// How long a write waits for the copies of the files that it names. A maintenance job copies the rest.
 pub(super) const COPY_WAIT_MAX: Duration = Duration::from_secs(3);
-/// How often a leader looks for the sources of claimed files.
-pub(super) const CLAIM_POLL: Duration = Duration::from_secs(3);
+/// How often a leader looks for the sources of requested copies.
+pub(super) const COPY_REQUEST_POLL: Duration = Duration::from_secs(3);

@@ -13,8 +13,8 @@
 //! - Objects are deleted only after the commit of the state `Deleting`, from which no row returns.
 //! - Each change of a row holds only for the revision that was read. So any node may propose one.
 
-mod claims;
 mod collect;
+mod copying;
 mod limits;
 mod links;
 mod moving;
@@ -59,7 +59,7 @@ impl AttachmentService {
             all.extend([
                 self.delete_unused_files(shard),
                 self.delete_erased_files(shard),
-                self.copy_claimed_files(shard),
+                self.copy_requested_files(shard),
             ]);
         }
         all

@@ -9,7 +9,7 @@ use skerry_channel::authority::Scope;
 use skerry_channel::rights::{Right, Rights};
 use skerry_model::attachment::Attachment;
 use skerry_model::problem::ProblemKind;
-use skerry_model::request::{Address, Consistency};
+use skerry_model::request::Consistency;
 use skerry_model::{DocumentKey, VersionId};
 
 use super::{AttachmentService, read_rows};
@@ -35,9 +35,8 @@ impl AttachmentService {
         if self.is_in_document(shard, scope, id, name).await? {
             return Ok(true);
         }
-        let collection = shard.state.catalog().collection_by_id(id.0).map(|(collection, _)| collection.clone());
-        let Some(collection) = collection else { return Ok(false) };
-        self.is_in_listed_work(shard, scope, id, FileId { at: Address { collection, key: id.1.clone() }, name }).await
+        let Some(at) = shard.state.catalog().address_of(id) else { return Ok(false) };
+        self.is_in_listed_work(shard, scope, id, FileId { at, name }).await
     }
 
     /// Whether the newest version or an open conflict names a file.
@@ -50,8 +49,7 @@ impl AttachmentService {
     ) -> Answer<bool> {
         let catalog = shard.state.catalog();
         let document = id.clone();
-        let Some((collection, _)) = catalog.collection_by_id(id.0) else { return Ok(false) };
-        let at = Address { collection: collection.clone(), key: id.1.clone() };
+        let Some(at) = catalog.address_of(id) else { return Ok(false) };
         if let Some((head, newest)) = read_rows(shard, move |rows| read::newest(rows, document.0, &document.1)).await? {
             if newest
                 .view

@@ -87,8 +87,8 @@ impl FileService for AttachmentService {
                     }
                     self.serve_link(from, call).await
                 }
-                FileCall::Claim { at, names, naming } => {
-                    self.claim(sender, at, names, naming).await.map(|()| FileReply::Written)
+                FileCall::Copy { at, names, naming } => {
+                    self.request_copies(sender, at, names, naming).await.map(|()| FileReply::Written)
                 }
                 FileCall::File { file, as_of, request } => {
                     self.serve(FileUser::Client(sender), file, as_of, request).await

@@ -15,7 +15,7 @@ use super::TransactionService;
 use super::plan::Plan;
 use crate::documents::refused::not_listed;
 use crate::documents::write_path::panicked;
-use crate::evaluate::attachments::check_applied_files;
+use crate::evaluate::attachments::{AppliedWrite, check_applied_files};
 use crate::evaluate::refused::{check_timeline, deleted_content, restate};
 use crate::evaluate::storage_problem;
 use crate::node::limits::EVALUATIONS_MAX;
@@ -82,13 +82,9 @@ impl TransactionService {
                 deleted_content(&rows, collection.id, &write.at.key).map_err(|error| storage_problem(&error))?;
             let result = restate(&context, &collection, (&write, &listed.replica), (view.as_ref(), deleted.as_ref()))?;
             if let Some(result) = &result {
-                check_applied_files(
-                    &rows,
-                    (&context, &collection),
-                    (&listed, &write),
-                    result,
-                    [view.as_ref(), deleted.as_ref()],
-                )?;
+                let known = [view.as_ref(), deleted.as_ref()];
+                let applied = AppliedWrite { listed: &listed, refused: &write, result, known };
+                check_applied_files(&rows, &context, &collection, applied)?;
             }
             Ok::<_, Problem>(result)
         };

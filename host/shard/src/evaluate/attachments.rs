@@ -10,10 +10,11 @@ use skerry_channel::authority::{Authority, RuleUse, Scope, Signature};
 use skerry_channel::refused::RefusedWrite;
 use skerry_model::attachment::Attachment;
 use skerry_model::document::View;
-use skerry_model::engine::{self, Author, MergeDocument, Write};
+use skerry_model::engine::json::OwnChanges;
+use skerry_model::engine::{self, MergeDocument, Write};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::ConflictReport;
-use skerry_model::{Scn, VersionId};
+use skerry_model::{Scn, VersionId, Writer};
 use skerry_store::{Limit, OrderedStore};
 
 use super::limits::{NAMING_BYTES_MAX, NAMING_VERSIONS_MAX, PROOF_BYTES_MAX, PROOF_VERSIONS_MAX};
@@ -149,15 +150,25 @@ fn names_in(view: Option<&View>) -> impl Iterator<Item = Attachment> {
     view.into_iter().flat_map(|view| Attachment::named_in(view.bytes()))
 }
 
+/// A write whose names of files are checked.
+#[derive(Clone, Copy)]
+pub(super) struct NamingWrite<'a> {
+    pub(super) rows: &'a dyn OrderedStore,
+    /// It has merged the write, and has the view from before.
+    pub(super) working: &'a WorkingDocument,
+    /// `None` for a strict document, which has no changes.
+    pub(super) own: Option<OwnChanges<'a>>,
+}
+
 impl WriteRights<'_> {
-    /// Checks the names that a write adds to the view or to the conflicts. `working` has merged the write, and has the view from before.
+    /// Checks the names that a write adds to the view or to the conflicts.
     pub(super) fn check_files(
         self,
-        rows: &dyn OrderedStore,
-        (working, author): (&WorkingDocument, &Author),
+        write: NamingWrite<'_>,
         view: Option<&View>,
         conflicts: u32,
     ) -> Result<(), Problem> {
+        let working = write.working;
         let catalog = &self.context.catalog;
         if !self.checks.scope.is_by_content() || catalog.format < Format::CUSTODY || catalog.file_store().is_none() {
             return Ok(());
@@ -171,22 +182,19 @@ impl WriteRights<'_> {
         for name in names_in(working.view.as_ref()) {
             added.remove(&name);
         }
-        self.check_added_files(rows, (working, author), added)
+        self.check_added_files(write, added)
     }
 
-    fn check_added_files(
-        self,
-        rows: &dyn OrderedStore,
-        (working, author): (&WorkingDocument, &Author),
-        added: BTreeSet<Attachment>,
-    ) -> Result<(), Problem> {
+    fn check_added_files(self, write: NamingWrite<'_>, added: BTreeSet<Attachment>) -> Result<(), Problem> {
+        let NamingWrite { rows, working, own } = write;
         let RuleUse::Judge(signature) = self.checks.rule else { return Ok(()) };
         let mut hidden = added;
-        // A link brings changes without the versions that they have made in the other cluster.
+        // A link brings changes without the versions that they have made, also this cluster's own changes after a loss.
         let shared = working.document().and_then(MergeDocument::json).filter(|_| self.collection.shared().is_some());
-        let named_elsewhere =
-            shared.filter(|_| !hidden.is_empty()).map(|json| json.files_named_by_others(author, &hidden));
-        let named_elsewhere = named_elsewhere.unwrap_or_default();
+        let named_elsewhere = match shared.zip(own) {
+            Some((json, own)) if !hidden.is_empty() => json.files_named_by_others(own, &hidden)?,
+            Some(_) | None => BTreeSet::new(),
+        };
         for depth in [Depth::Recent, Depth::Thorough] {
             if hidden.is_empty() {
                 return Ok(());
@@ -253,17 +261,25 @@ impl WriteRights<'_> {
     }
 }
 
-/// Checks the names that refused work would add, under the rights of its writer. Its applier may have more. `result` is the write that
-/// applies `refused`, and `known` are the present and the deleted content.
+/// One write of refused work that is being applied.
+pub struct AppliedWrite<'a> {
+    pub listed: &'a ListedWork,
+    pub refused: &'a RefusedWrite,
+    /// The write that applies it.
+    pub result: &'a Write,
+    /// The present and the deleted content of the document.
+    pub known: [Option<&'a View>; 2],
+}
+
+/// Checks the names that refused work would add, under the rights of its writer. Its applier may have more.
 ///
 /// # Errors
 /// A problem of the kind `refused` if the work would open a file for its writer.
 pub fn check_applied_files(
     rows: &dyn OrderedStore,
-    (context, collection): (&Context, &Collection),
-    (listed, refused): (&ListedWork, &RefusedWrite),
-    result: &Write,
-    known: [Option<&View>; 2],
+    context: &Context,
+    collection: &Collection,
+    AppliedWrite { listed, refused, result, known }: AppliedWrite<'_>,
 ) -> Result<(), Problem> {
     let Some(rights) = &listed.writer_rights else { return Ok(()) };
     let of_work = BTreeSet::from_iter(Attachment::named_in(refused.edit.json()));
@@ -275,11 +291,9 @@ pub fn check_applied_files(
     let (working, _) = WorkingDocument::load(rows, context, collection, &refused.at.key, None)?;
     let scope = Scope::ByContent(Arc::clone(rights));
     let authority = Authority::Client { signature: Signature::new(&listed.writer, rights), scope };
-    let checked = WriteRights::new(&authority, context, collection).check_added_files(
-        rows,
-        (&working, &context.core_in(collection)),
-        added,
-    );
+    let edge = Writer::edge(&listed.replica, context.cluster);
+    let write = NamingWrite { rows, working: &working, own: Some(OwnChanges::Of(&edge)) };
+    let checked = WriteRights::new(&authority, context, collection).check_added_files(write, added);
     checked.map_err(|problem| match problem.kind {
         ProblemKind::NotAllowed => Problem::new(
             ProblemKind::Refused,

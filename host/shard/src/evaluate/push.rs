@@ -13,6 +13,7 @@ use skerry_channel::message::{Push, Refusal, Verdict};
 use skerry_channel::push::reapplied;
 use skerry_channel::push::receiver::Watermark;
 use skerry_model::Epoch;
+use skerry_model::engine::json::OwnChanges;
 use skerry_model::engine::json::has_claims;
 use skerry_model::engine::{self, Author, Delta, Engine, MergeDocument, effective_time};
 use skerry_model::ids::shard_of;
@@ -20,6 +21,7 @@ use skerry_model::policy::{EngineKind, Resolver};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_store::OrderedStore;
 
+use super::attachments::NamingWrite;
 use super::authors::PushAuthors;
 use super::refused::consumptions;
 use super::reissue::Deduplication;
@@ -410,7 +412,8 @@ impl DocumentPush<'_> {
             repair(self.context, self.collection, working, self.resolver, &before, &mut deltas);
             let new = settled_view(self.context, self.collection, working, self.resolver, &mut deltas)?;
             self.rights.check_result(working.key(), new.view.as_ref())?;
-            self.rights.check_files(self.rows, (working, self.author), new.view.as_ref(), new.conflicts.open())?;
+            let naming = NamingWrite { rows: self.rows, working, own: Some(OwnChanges::Of(&self.author.origin)) };
+            self.rights.check_files(naming, new.view.as_ref(), new.conflicts.open())?;
             let next = NextVersion { rights: self.rights, working, new: &new };
             next.check_pushed(self.push, changes)?;
             self.rights.judge_merged(working, &deltas[..pushed], new.view.as_ref())?;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde_json::{Map, Value};
 use skerry_channel::authority::Authority;
 use skerry_model::document::{self, View};
+use skerry_model::engine::json::OwnChanges;
 use skerry_model::engine::rebase::LateMerge;
 use skerry_model::engine::{self, AssessedView, Basis, Delta, Settling, Version, Write, WriteContext};
 use skerry_model::policy::{Chooser, ConflictCount, Resolver};
@@ -16,6 +17,7 @@ use skerry_model::request::{Conditions, DocumentChange, WriteRequest};
 use skerry_model::{Epoch, Scn};
 use skerry_store::OrderedStore;
 
+use super::attachments::NamingWrite;
 use super::base::{self, Based, PastVersion};
 use super::renew::renew_if_overgrown;
 use super::rights::WriteRights;
@@ -195,7 +197,7 @@ fn strict(
         }
     };
     rights.check_result(working.key(), view.as_ref())?;
-    rights.check_files(rows, (working, &context.core), view.as_ref(), 0)?;
+    rights.check_files(NamingWrite { rows, working, own: None }, view.as_ref(), 0)?;
     if let Some(schema) = rights.schema()? {
         schema.check_write_with(&|| present_view(rows, collection, working), view.as_ref())?;
     }
@@ -263,7 +265,8 @@ fn merge(
     };
     let is_of_client = matches!(write, Write::Merge { .. });
     let may_answer = matches!((write, chooser), (Write::Settle(_), Chooser::Document(..)));
-    let before = (base.is_some() || is_of_client).then(|| merge.version());
+    let is_concurrent = base.is_some() || is_of_client;
+    let before = (is_concurrent || rights.checks.scope.is_by_content()).then(|| merge.version());
     // If this fails, the write is refused. That does not count as a failure of the plugin on this document.
     let Some(delta) = merge.apply_seen(write, &circumstances, basis)? else { return Ok(false) };
     let listed = match merge.as_json() {
@@ -271,17 +274,18 @@ fn merge(
         None => Ok(delta),
     };
     let mut deltas = vec![listed.inspect_err(|_| working.merge = None)?];
-    if let Some(before) = before {
-        repair(context, collection, working, resolver.as_ref(), &before, &mut deltas);
+    if let Some(before) = before.as_ref().filter(|_| is_concurrent) {
+        repair(context, collection, working, resolver.as_ref(), before, &mut deltas);
     }
     let new = settled_view(context, collection, working, resolver.as_ref(), &mut deltas).and_then(|new| {
         rights.check_result(working.key(), new.view.as_ref())?;
-        rights.check_files(rows, (working, circumstances.author), new.view.as_ref(), new.conflicts.open())?;
+        let naming = NamingWrite { rows, working, own: before.as_ref().map(OwnChanges::After) };
+        rights.check_files(naming, new.view.as_ref(), new.conflicts.open())?;
         let next = NextVersion { rights, working, new: &new };
         let view = new.view.as_ref();
         if is_checked {
             rights.judge_translated(working, view)?;
-        } else if base.is_some() || is_of_client {
+        } else if is_concurrent {
             next.check_merged(&[&deltas[0]], if is_of_client { Chooser::Json } else { Chooser::Lww })?;
             rights.judge_merged(working, &deltas[..1], view)?;
         } else {

@@ -84,7 +84,7 @@ pub enum FileCall {
         call: LinkedCall,
     },
     /// The sender copies these names into a document. The core copies each file that the sender may read in another document.
-    Claim {
+    Copy {
         at: Address,
         names: Vec<Attachment>,
         naming: Naming,

@@ -61,19 +61,19 @@ pub trait FileService: Send + Sync + 'static {
 
 type Service = Arc<dyn FileService>;
 
-/// `None` at an edge, whose replica claims files itself.
+/// `None` at an edge, whose replica requests copies itself.
 #[derive(Clone, Default)]
 pub(crate) struct MaybeFiles(pub(crate) Option<Service>);
 
 impl MaybeFiles {
-    /// Claims the files whose names a write copies from other documents.
-    pub(crate) async fn claim(&self, sender: Option<&Principal>, at: &Address, write: &Write) -> Answer<()> {
+    /// Requests copies of the files whose names a write copies from other documents.
+    pub(crate) async fn request_copies(&self, sender: Option<&Principal>, at: &Address, write: &Write) -> Answer<()> {
         let Some((files, sender)) = self.0.as_ref().zip(sender) else { return Ok(()) };
         let names = Attachment::named_in_write(write);
         if names.is_empty() {
             return Ok(());
         }
-        match files.call(sender, FileCall::Claim { at: at.clone(), names, naming: Naming::Later }).await {
+        match files.call(sender, FileCall::Copy { at: at.clone(), names, naming: Naming::Later }).await {
             Err(problem) if problem.kind == ProblemKind::Unavailable => Err(unavailable(problem.detail)),
             // The write reports a missing right or collection in its own words.
             Ok(_) | Err(_) => Ok(()),

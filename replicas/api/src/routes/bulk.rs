@@ -121,7 +121,7 @@ async fn write_checked<D: Documents>(
     let waiter = served.clusters.prepare(wait, &awaited).await?;
     for (key, request) in &writes {
         let at = Address { collection: collection.clone(), key: key.clone() };
-        served.files.claim(Some(sender), &at, &request.write).await?;
+        served.files.request_copies(Some(sender), &at, &request.write).await?;
     }
     let mut results = match served.transactions.waiting_edge(wait)? {
         Some(edge) => {

@@ -96,7 +96,7 @@ async fn run(
     let waiter = clusters.prepare(wait, writes.map(|(at, _)| at).collect::<Vec<_>>()).await?;
     for (at, action) in transaction.actions() {
         if let Action::Write(request) = action {
-            files.claim(Some(&sender), at, &request.write).await?;
+            files.request_copies(Some(&sender), at, &request.write).await?;
         }
     }
     let Marked { result, is_repeated } = transactions.run(&sender, transaction, key, wait).await?;

@@ -61,7 +61,7 @@ impl Files {
 
     /// Uploads each unsent file that the core takes now. One that fails holds up no other, unless the core is unavailable.
     pub(crate) async fn upload_all(self: &Arc<Self>) -> Answer<()> {
-        let mut result = self.settle_claims(true).await;
+        let mut result = self.serve_copy_requests(true).await;
         let now = self.now();
         let unsent = Vec::from_iter(
             self.index.borrow().files.values().filter(|entry| entry.is_unsent(now)).map(|entry| entry.row.file.clone()),

@@ -1,7 +1,7 @@
 //! Gives a document the files whose names a local write has copied from other documents.
 //!
-//! Each write *claims* the names that it adds, in its own commit. If this edge has the bytes, it attaches them to the document.
-//! Otherwise it passes the claim on to the core, which copies the file if the writer may read it.
+//! Each write *requests a copy* for the names that it adds, in its own commit. If this edge has the bytes, it attaches them to the document.
+//! Otherwise it passes the request on to the core, which copies the file if the writer may read it.
 
 use std::sync::Arc;
 
@@ -11,29 +11,29 @@ use skerry_model::Timeline;
 use skerry_model::problem::ProblemKind;
 
 use super::Files;
-use super::limits::{FAILURE_PAUSE, RETRY_PAUSES, REVIEW_EVERY};
-use crate::keys::attachment::{Claim, FileState};
+use super::limits::{FAILURE_PAUSE, RETRY_PAUSES, REVIEW_EVERY, RUNNING_STEP_MS};
+use crate::keys::attachment::{CopyRequest, FileState};
 use crate::limits::KEPT_MS;
 use crate::replica::attachments::Standing;
 
 impl Files {
-    pub(super) async fn follow_claims(self: Arc<Self>) {
-        let mut claims = self.edge.owner.claims();
+    pub(super) async fn follow_copy_requests(self: Arc<Self>) {
+        let mut requests = self.edge.owner.copy_requests();
         let mut link = self.edge.link.clone();
         let mut verdicts = self.edge.owner.verdicts();
         let follow = async {
             loop {
                 let is_connected = link.borrow_and_update().connected;
-                if let Err(problem) = self.settle_claims(is_connected).await {
+                if let Err(problem) = self.serve_copy_requests(is_connected).await {
                     tracing::warn!(%problem, "a copied attachment has not reached its document; trying again later");
                 }
-                let is_waiting = self.index.borrow().unsent_claims > 0;
+                let is_waiting = self.index.borrow().unsent_copy_requests > 0;
                 if is_waiting {
                     sleep(FAILURE_PAUSE).await;
                 }
                 tokio::select! {
                     biased;
-                    Ok(()) = claims.changed() => {}
+                    Ok(()) = requests.changed() => {}
                     Ok(()) = link.changed() => {}
                     Ok(()) = verdicts.changed(), if is_waiting => {}
                     () = sleep(if is_waiting { RETRY_PAUSES[1] } else { REVIEW_EVERY }) => {}
@@ -43,40 +43,65 @@ impl Files {
         self.edge.owner.stopped().run_until_cancelled(Box::pin(follow)).await;
     }
 
-    /// Serves each claim from this edge's files, or sends it to the core. A claim that fails holds up no other.
-    pub(super) async fn settle_claims(self: &Arc<Self>, is_connected: bool) -> Answer<()> {
-        let _turn = self.claiming.acquire().await;
+    /// Serves each request from this edge's files, or sends it to the core. A request that fails holds up no other.
+    pub(super) async fn serve_copy_requests(self: &Arc<Self>, is_connected: bool) -> Answer<()> {
+        let mut aged_until_ms = self.copying.lock().await;
         let now = self.now();
-        let mut unsent = 0;
-        let mut result = Ok(());
-        let mut timeline = now.timeline.filter(|_| is_connected);
-        for claim in self.edge.owner.run(|replica| replica.claims()).await? {
-            let is_sent = claim.sent_on.is_some() && claim.sent_on == now.timeline;
-            if is_sent && now.ms < claim.sent_ms.saturating_add(KEPT_MS) {
-                continue;
-            }
-            if is_sent || !self.lacks(&claim.file) || self.copy_here(&claim.file).await {
-                self.store_claim(claim.file, None).await?;
-                continue;
-            }
-            let Some(on) = timeline else {
-                unsent += 1;
-                continue;
-            };
-            let sent = self.send_claim(&claim.file, on).await.map_err(|problem| problem.about(&claim.file.at));
-            unsent += u64::from(sent != Ok(true));
-            timeline =
-                timeline.filter(|_| !sent.as_ref().is_err_and(|problem| problem.kind == ProblemKind::Unavailable));
-            result = result.and(sent.map(drop));
+        let requests = self.edge.owner.run(|replica| replica.copy_requests()).await?;
+        let is_sent = |request: &CopyRequest| request.sent_on.is_some() && request.sent_on == now.timeline;
+        let (sent, unsent): (Vec<_>, Vec<_>) = requests.into_iter().partition(is_sent);
+        let ran_ms = now.counted_ms.saturating_sub(*aged_until_ms);
+        if ran_ms >= RUNNING_STEP_MS {
+            *aged_until_ms = now.counted_ms;
+            self.age(sent, ran_ms).await?;
         }
-        self.index.send_if_modified(|index| std::mem::replace(&mut index.unsent_claims, unsent) != unsent);
+        let mut for_core = Vec::new();
+        for CopyRequest { file, .. } in unsent {
+            match !self.lacks(&file) || self.copy_here(&file).await {
+                true => self.store_copy_request(file, None).await?,
+                false => for_core.push(file),
+            }
+        }
+        let result = match now.timeline.filter(|_| is_connected) {
+            Some(timeline) => self.send_all(&mut for_core, timeline).await,
+            None => Ok(()),
+        };
+        let left = for_core.len() as u64;
+        self.index.send_if_modified(|index| std::mem::replace(&mut index.unsent_copy_requests, left) != left);
         result
     }
 
-    /// Serves a claim before its file is read, so that a writer finds a copied file at once.
-    pub(super) async fn copy_if_claimed(self: &Arc<Self>, file: &FileId) -> Answer<()> {
-        let claimed = file.clone();
-        if self.lacks(file) && self.edge.owner.run(move |replica| replica.has_claim(&claimed)).await? {
+    /// A sent request stays until the edge has run for a day, because a restored core may need it again.
+    async fn age(&self, sent: Vec<CopyRequest>, by_ms: u64) -> Answer<()> {
+        for request in sent {
+            let file = request.file.clone();
+            let older = CopyRequest { ran_ms: request.ran_ms.saturating_add(by_ms), ..request };
+            self.store_copy_request(file, (older.ran_ms < KEPT_MS + RUNNING_STEP_MS).then_some(older)).await?;
+        }
+        Ok(())
+    }
+
+    /// Leaves the files whose requests are still unsent. Stops if the core is unavailable.
+    async fn send_all(&self, files: &mut Vec<FileId>, timeline: Timeline) -> Answer<()> {
+        let mut result = Ok(());
+        let mut rest = std::mem::take(files).into_iter();
+        for file in rest.by_ref() {
+            let sent = self.send_request(&file, timeline).await.map_err(|problem| problem.about(&file.at));
+            let is_unavailable = sent.as_ref().is_err_and(|problem| problem.kind == ProblemKind::Unavailable);
+            files.extend((sent != Ok(true)).then_some(file));
+            result = result.and(sent.map(drop));
+            if is_unavailable {
+                break;
+            }
+        }
+        files.extend(rest);
+        result
+    }
+
+    /// Serves a request before its file is read, so that a writer finds a copied file at once.
+    pub(super) async fn copy_if_requested(self: &Arc<Self>, file: &FileId) -> Answer<()> {
+        let requested = file.clone();
+        if self.lacks(file) && self.edge.owner.run(move |replica| replica.has_copy_request(&requested)).await? {
             self.copy_here(file).await;
         }
         Ok(())
@@ -114,12 +139,12 @@ impl Files {
     }
 
     /// Returns `false` while the core lacks the change that names the file.
-    async fn send_claim(&self, file: &FileId, timeline: Timeline) -> Answer<bool> {
+    async fn send_request(&self, file: &FileId, timeline: Timeline) -> Answer<bool> {
         // Read before the call, because the change may be accepted meanwhile.
         let standing = self.standing(file).await?;
-        let call = FileCall::Claim { at: file.at.clone(), names: vec![file.name], naming: Naming::Earlier(timeline) };
-        let claim = match self.call_core(call).await {
-            Ok(_) => Some(Claim { file: file.clone(), sent_on: Some(timeline), sent_ms: self.now().ms }),
+        let call = FileCall::Copy { at: file.at.clone(), names: vec![file.name], naming: Naming::Earlier(timeline) };
+        let request = match self.call_core(call).await {
+            Ok(_) => Some(CopyRequest { file: file.clone(), sent_on: Some(timeline), ran_ms: 0 }),
             Err(problem) if problem.is_erased() => None,
             Err(problem) => match problem.kind {
                 // A core of release 0.4.0 copies no files.
@@ -133,12 +158,12 @@ impl Files {
                 _ => return Err(problem),
             },
         };
-        self.store_claim(file.clone(), claim).await.map(|()| true)
+        self.store_copy_request(file.clone(), request).await.map(|()| true)
     }
 
-    async fn store_claim(&self, file: FileId, claim: Option<Claim>) -> Answer<()> {
+    async fn store_copy_request(&self, file: FileId, request: Option<CopyRequest>) -> Answer<()> {
         let stored = self.edge.owner.run(move |replica| {
-            replica.store_claim(&file, claim.as_ref());
+            replica.store_copy_request(&file, request.as_ref());
             Ok(())
         });
         Ok(stored.await?)

@@ -131,7 +131,7 @@ pub(super) struct Job {
 pub(super) struct Index {
     pub(super) files: BTreeMap<FileId, Entry>,
     pub(super) jobs: BTreeMap<FileId, Job>,
-    pub(super) unsent_claims: u64,
+    pub(super) unsent_copy_requests: u64,
 }
 
 impl Index {
@@ -152,7 +152,7 @@ impl Index {
                 status.unsent_bytes += file.name.size() - entry.sent_bytes;
             }
         }
-        status.unsent += self.unsent_claims;
+        status.unsent += self.unsent_copy_requests;
         status.missing = self.jobs.values().filter(|job| job.direction == Direction::Down).count() as u64;
         status.error = self.jobs.values().find_map(|job| job.error.clone());
         status

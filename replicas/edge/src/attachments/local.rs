@@ -37,7 +37,7 @@ impl FileEnd for EdgeFile {
         let Self { files, file, .. } = self;
         let list = move || {
             self.list.get_or_try_init(async || {
-                files.copy_if_claimed(file).await?;
+                files.copy_if_requested(file).await?;
                 files.open(file, |_| true).await
             })
         };

@@ -14,7 +14,7 @@
 
 mod background;
 pub mod blobs;
-mod claims;
+mod copying;
 mod index;
 mod limits;
 mod local;
@@ -78,24 +78,25 @@ pub(crate) struct Files {
     is_tidy: OnceCell<()>,
     /// One small and one large file are uploaded at a time.
     uploads: [Semaphore; 2],
-    /// Held while the claims are settled.
-    claiming: Semaphore,
+    /// Held while the requests for copies are served. Their running times are stored up to this reading of the monotonic clock.
+    copying: tokio::sync::Mutex<u64>,
     downloads: Pace,
 }
 
 impl Files {
     pub(crate) fn start(edge: Surroundings, options: FileOptions, stored: Vec<(Nonce, StoredFile)>) -> Arc<Self> {
-        let index = watch::Sender::new(Index::of(stored, edge.clock.counted_ms()));
+        let counted_ms = edge.clock.counted_ms();
+        let index = watch::Sender::new(Index::of(stored, counted_ms));
         let files = Arc::new(Self {
             edge,
             options,
             index,
             is_tidy: OnceCell::new(),
             uploads: [1, 1].map(Semaphore::new),
-            claiming: Semaphore::new(1),
+            copying: counted_ms.into(),
             downloads: Pace::in_background(PART_BYTES),
         });
-        files.edge.owner.spawn(Arc::clone(&files).follow_claims());
+        files.edge.owner.spawn(Arc::clone(&files).follow_copy_requests());
         if files.options.blobs.is_some() {
             files.edge.owner.spawn(Arc::clone(&files).run());
         }

@@ -1,4 +1,4 @@
-//! The attached files at this edge, by the names of their blobs, and the claims to files of other documents.
+//! The attached files at this edge, by the names of their blobs, and the requests for copies of other documents' files.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -22,17 +22,18 @@ pub(crate) struct StoredFile {
 
 /// A local write has added the name of a file to a document.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Claim {
+pub(crate) struct CopyRequest {
     pub(crate) file: FileId,
-    /// The core has taken the claim on this timeline. On any other one it is unsent again.
+    /// The core has taken the request on this timeline. On any other one it is unsent again.
     pub(crate) sent_on: Option<Timeline>,
-    /// When that was, in milliseconds since 1970.
-    pub(crate) sent_ms: u64,
+    /// How long the edge has run since then, in milliseconds.
+    #[serde(default)]
+    pub(crate) ran_ms: u64,
 }
 
-pub(crate) fn claim_key(file: &FileId) -> Bytes {
+pub(crate) fn request_key(file: &FileId) -> Bytes {
     let hash = blake3::hash(format!("{} {}", file.name, file.at).as_bytes());
-    CLAIMS.key(Nonce::from_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes")))
+    COPY_REQUESTS.key(Nonce::from_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes")))
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,4 +49,4 @@ pub(crate) enum FileState {
 }
 
 pub(crate) const ROWS: Rows<Nonce, StoredFile> = Rows::new(RowKind::Attachment, "attachment");
-pub(crate) const CLAIMS: Rows<Nonce, Claim> = Rows::new(RowKind::FileClaim, "claim to a file");
+pub(crate) const COPY_REQUESTS: Rows<Nonce, CopyRequest> = Rows::new(RowKind::CopyRequest, "request for a copy");

@@ -54,7 +54,7 @@ impl CopyKind {
             | Row::Response
             | Row::ResponseAge
             | Row::Offer
-            | Row::FileClaim
+            | Row::CopyRequest
             | Row::Indexes
             | Row::ChangeLog => None,
         }

@@ -94,7 +94,7 @@ enum RowKind {
     IndexEntry = 0x51,
     ChangeLog = 0x52,
     Attachment = 0x60,
-    FileClaim = 0x61,
+    CopyRequest = 0x61,
 }
 
 #[derive(Clone, Copy)]

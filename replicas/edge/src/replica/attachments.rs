@@ -8,7 +8,7 @@ use skerry_model::attachment::Attachment;
 use skerry_model::document::View;
 
 use super::{Error, Replica};
-use crate::keys::attachment::{CLAIMS, Claim, ROWS, StoredFile, claim_key};
+use crate::keys::attachment::{COPY_REQUESTS, CopyRequest, ROWS, StoredFile, request_key};
 use crate::keys::outbox::Operation;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,33 +38,33 @@ impl Replica {
         }
     }
 
-    pub(super) fn add_claim(&mut self, file: FileId) {
-        self.table.put(claim_key(&file), CLAIMS.encode(&Claim { file, sent_on: None, sent_ms: 0 }));
-        self.claims_made += 1;
+    pub(super) fn request_copy(&mut self, file: FileId) {
+        self.table.put(request_key(&file), COPY_REQUESTS.encode(&CopyRequest { file, sent_on: None, ran_ms: 0 }));
+        self.copy_requests_made += 1;
     }
 
-    /// Counts the claims since the replica was opened.
-    pub(crate) const fn claims_made(&self) -> u64 {
-        self.claims_made
+    /// Counts the requests for copies since the replica was opened.
+    pub(crate) const fn copy_requests_made(&self) -> u64 {
+        self.copy_requests_made
     }
 
-    pub(crate) fn has_claim(&self, file: &FileId) -> Result<bool, Error> {
-        Ok(self.table.get(&claim_key(file))?.is_some())
+    pub(crate) fn has_copy_request(&self, file: &FileId) -> Result<bool, Error> {
+        Ok(self.table.get(&request_key(file))?.is_some())
     }
 
-    pub(crate) fn claims(&self) -> Result<Vec<Claim>, Error> {
+    pub(crate) fn copy_requests(&self) -> Result<Vec<CopyRequest>, Error> {
         let mut all = Vec::new();
-        self.table.for_each(CLAIMS.all(), |_, row| {
-            all.push(CLAIMS.decode(&row)?);
+        self.table.for_each(COPY_REQUESTS.all(), |_, row| {
+            all.push(COPY_REQUESTS.decode(&row)?);
             Ok::<_, Error>(())
         })?;
         Ok(all)
     }
 
-    pub(crate) fn store_claim(&mut self, file: &FileId, claim: Option<&Claim>) {
-        match claim {
-            Some(claim) => self.table.put(claim_key(file), CLAIMS.encode(claim)),
-            None => self.table.delete(claim_key(file)),
+    pub(crate) fn store_copy_request(&mut self, file: &FileId, request: Option<&CopyRequest>) {
+        match request {
+            Some(request) => self.table.put(request_key(file), COPY_REQUESTS.encode(request)),
+            None => self.table.delete(request_key(file)),
         }
     }
 

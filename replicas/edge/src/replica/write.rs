@@ -336,7 +336,7 @@ impl Replica {
         let PreparedChange { target, stored, entry, outcome, cached, version, was_visible, added_files } = prepared;
         for name in added_files {
             let at = Address { collection: target.collection.name.clone(), key: target.place.key.clone() };
-            self.add_claim(FileId { at, name });
+            self.request_copy(FileId { at, name });
         }
         if entry.operation == Operation::Delete {
             self.mark_deleted(&target.place, target.shard)?;

@@ -68,6 +68,7 @@ mod choose;
 mod chunk;
 mod difference;
 mod doubles;
+mod files;
 mod first;
 mod first_write;
 mod graph;
@@ -113,6 +114,8 @@ use serde_json::{Map, Value};
 
 use self::bytes::{Changes, Corrections, Saved, SeenHeads};
 use self::choose::Detail;
+#[doc(hidden)]
+pub use self::files::OwnChanges;
 use self::graph::GraphCache;
 pub use self::late::is_other_copy;
 use self::limits::{CORRECTION_BYTES, HISTORY_OPERATIONS_MAX, INFLATION_MAX, MEASURE_EVERY_BYTES};

@@ -58,11 +58,10 @@ excuses! {
     RetriedAfterLoss: Manual("develop/refused-work.md", "The core may have it, or get it back, so it could count twice."),
     UnnoticedDrill: Manual("operate/recovery.md", "An original that is not running cannot mark it"),
     FileWasCopied: Manual("operate/remove-data.md", "A file that was copied to another document stays there"),
+    FileErasedBeforeItsName: Manual("operate/remove-data.md", "also a new one whose name is not written yet"),
     FileOutlivedWindows: Manual("operate/attachment-store.md", "After it has lost its name, it stays until"),
 
     RepeatIsNotMarked: Bug("a stored response lacks `Idempotent-Replayed` if a leader fails during the repeated request"),
-    ArchiveKeepsLostFuture: Bug("a cluster that continues on older folders keeps a base backup of the lost writes, so its restore fails"),
-    LinkedRestoreMissesErasure: Bug("a collection that its home has deleted and restored lacks the erasures that a linked cluster had not sent"),
     DetourRestoresOldValue: Bug("a retried or applied patch writes the values that its author left alone"),
     DetourDropsItem: Bug("a retried or applied patch removes the list items that others have added"),
     DetourRepeatsItem: Bug("a retried or applied form doubles the items of a list, if its author saw other work that was refused"),

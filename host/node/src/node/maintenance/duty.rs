@@ -24,7 +24,7 @@ pub enum Duty {
     DeleteErasedFiles,
     DeleteUnusedFiles,
     /// Copies the attachments whose names writers have copied to other documents.
-    CopyClaimedFiles,
+    CopyRequestedFiles,
     /// Logs the time for the retention clock.
     KeepTime,
     /// Copies new attachments into the archive.
@@ -78,7 +78,7 @@ impl Duty {
             Self::RepeatErasures => ("repeat-erasures", Unused, Refuse, Runs),
             Self::Scrub => ("scrub", Unused, Allow, Runs),
             Self::DeleteErasedFiles => ("delete-erased-files", Unused, Allow, Runs),
-            Self::CopyClaimedFiles => ("copy-claimed-files", MustAgree, Refuse, Runs),
+            Self::CopyRequestedFiles => ("copy-requested-files", MustAgree, Refuse, Runs),
             Self::KeepTime => ("keep-time", MustAgree, Allow, Runs),
             Self::ArchiveFiles => ("archive-files", Unused, Allow, Runs),
             Self::MoveFiles => ("move-files", Unused, Allow, Runs),

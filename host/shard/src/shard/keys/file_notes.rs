@@ -25,24 +25,24 @@ pub enum FileNote {
     },
     /// Whether the store has uploads of format 16 that no row names. No erasure can find them.
     Unattributed(bool),
-    Claim {
-        claimant: Claimant,
+    RequestCopies {
+        requester: Requester,
         document: DocumentId,
         names: Vec<Attachment>,
     },
-    EndClaim(Box<FileClaim>),
+    EndRequest(Box<CopyRequest>),
 }
 
 /// A writer has copied the name of a file into a document, and the file is not copied yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FileClaim {
-    pub claimant: Claimant,
+pub struct CopyRequest {
+    pub requester: Requester,
     pub document: DocumentId,
     pub name: Attachment,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Claimant {
+pub struct Requester {
     /// As a write rule names the writer.
     pub writer: String,
     /// The file is copied only from a document in which these rights may read it.
@@ -51,12 +51,12 @@ pub struct Claimant {
     pub since: Scn,
 }
 
-impl FileClaim {
-    /// Each writer has an own claim, so that nobody replaces the rights of another.
+impl CopyRequest {
+    /// Each writer has an own request, so that nobody replaces the rights of another.
     #[must_use]
     pub fn key(&self) -> Bytes {
-        let identity = cbor::encode(&(&self.document, &self.name, &self.claimant.writer));
-        key(&[&[CLAIM][..], blake3::hash(&identity).as_bytes()].concat())
+        let identity = cbor::encode(&(&self.document, &self.name, &self.requester.writer));
+        key(&[&[COPY_REQUEST][..], blake3::hash(&identity).as_bytes()].concat())
     }
 }
 
@@ -86,7 +86,7 @@ const ARCHIVED: u8 = 0;
 const MOVED: u8 = 1;
 const LINK_LAG: u8 = 2;
 const UNATTRIBUTED: u8 = 3;
-const CLAIM: u8 = 4;
+const COPY_REQUEST: u8 = 4;
 
 fn key(subject: &[u8]) -> Bytes {
     [&[RowKind::FileNote as u8][..], subject].concat().into()
@@ -119,13 +119,13 @@ pub fn has_unattributed(rows: &dyn OrderedStore) -> Result<bool, Error> {
 }
 
 #[must_use]
-pub fn all_claims() -> KeyRange {
-    KeyRange::prefix(key(&[CLAIM]))
+pub fn all_requests() -> KeyRange {
+    KeyRange::prefix(key(&[COPY_REQUEST]))
 }
 
-pub fn claims(rows: &dyn OrderedStore, range: &KeyRange, most: usize) -> Result<Vec<FileClaim>, Error> {
+pub fn requests(rows: &dyn OrderedStore, range: &KeyRange, most: usize) -> Result<Vec<CopyRequest>, Error> {
     let found = rows.scan(range, Limit::rows(most), Direction::Forward)?;
-    found.iter().map(|(_, row)| Ok(super::decode("claim to a file", row)?)).collect()
+    found.iter().map(|(_, row)| Ok(super::decode("request for a copy", row)?)).collect()
 }
 
 pub(crate) fn write(batch: &mut Batch, note: &FileNote) {
@@ -136,12 +136,12 @@ pub(crate) fn write(batch: &mut Batch, note: &FileNote) {
             batch.put(link_key(*cluster, *is_incoming), super::encode(reason));
         }
         FileNote::Unattributed(has_some) => batch.put(key(&[UNATTRIBUTED]), super::encode(has_some)),
-        FileNote::Claim { claimant, document, names } => {
+        FileNote::RequestCopies { requester, document, names } => {
             for name in names {
-                let claim = FileClaim { claimant: claimant.clone(), document: document.clone(), name: *name };
-                batch.put(claim.key(), super::encode(&claim));
+                let request = CopyRequest { requester: requester.clone(), document: document.clone(), name: *name };
+                batch.put(request.key(), super::encode(&request));
             }
         }
-        FileNote::EndClaim(claim) => batch.delete(claim.key()),
+        FileNote::EndRequest(request) => batch.delete(request.key()),
     }
 }

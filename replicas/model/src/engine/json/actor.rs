@@ -1,13 +1,10 @@
 //! The Automerge actors of replicas: the author's 16 bytes and a number. The highest bits of the number give the kind of
 //! the write. That adds no operation to a change, and every release accepts such an actor.
 
-use std::collections::BTreeSet;
-
 use automerge::{ActorId, ChangeHash};
 
 use super::{GENESIS_ACTOR, JsonDocument, REPLICA_ACTOR_BYTES};
-use crate::attachment::Attachment;
-use crate::engine::{Author, Basis, WriteContext};
+use crate::engine::{Basis, WriteContext};
 
 /// The bits of the number below those for the kind.
 pub(super) const NUMBER_BITS: u32 = 29;
@@ -53,18 +50,6 @@ impl Basis<'_> {
 }
 
 impl JsonDocument {
-    /// The names among `wanted` that a change of another replica contains, whether or not a view has ever shown them.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn files_named_by_others(&self, author: &Author, wanted: &BTreeSet<Attachment>) -> BTreeSet<Attachment> {
-        let changes = self.document.get_changes(&[]);
-        let of_others = changes.iter().filter(|change| !change.actor_id().to_bytes().starts_with(&author.actor));
-        // A change has no delimiter after a value, so the next value could pass for further digits of the size.
-        let mut hashes = BTreeSet::new();
-        hashes.extend(of_others.flat_map(|change| Attachment::hashes_in(change.raw_bytes())));
-        wanted.iter().filter(|name| hashes.contains(name.hash().as_bytes())).copied().collect()
-    }
-
     /// The actor for a write. Each change of an actor must build on the one before it. So a write to past heads that
     /// lack the author's last change needs another number. (Automerge would choose another actor itself, but put bytes of
     /// its own in front.)

@@ -25,6 +25,10 @@ pub(crate) struct FileEntry {
     pub(crate) stored_ms: Option<i64>,
     /// Whether the delete of its collection may have removed it for good.
     may_be_removed: bool,
+    /// How many erasures of its job's history had ended when it was entered.
+    erasures_before: u32,
+    /// Whether such an erasure may have come between its upload and its first name.
+    was_erased_unnamed: bool,
     /// Whether its witness has lost it, and no surviving node had it afterwards.
     pub(crate) is_lost: bool,
     /// Whether it was made for the field [`INTERNAL`], and no technician could read a version that has it there.
@@ -59,7 +63,8 @@ impl JobLedger {
     /// Enters a file before it is sent. Returns its name.
     pub(crate) fn begin_file(&mut self, job: &str, content: Bytes, now_ms: i64) -> String {
         let name = name_of(&content);
-        let entry = FileEntry { content, unnamed_since_ms: Some(now_ms), ..FileEntry::default() };
+        let erasures_before = self.job(job).history_erasures.ended;
+        let entry = FileEntry { content, erasures_before, unnamed_since_ms: Some(now_ms), ..FileEntry::default() };
         self.files.entry((job.to_owned(), name.clone())).or_insert(entry);
         name
     }
@@ -98,8 +103,10 @@ impl JobLedger {
         for name in names_in(before) {
             self.file(job, name).unnamed_since_ms = Some(version.now_ms);
         }
+        let erasures = self.job(job).history_erasures.begun;
         for name in names_in(&version.content) {
             let file = self.file(job, name);
+            file.was_erased_unnamed |= !file.was_named && file.witness.is_some() && erasures > file.erasures_before;
             let unnamed_ms = file.unnamed_since_ms.take().map_or(0, |since_ms| version.now_ms - since_ms);
             file.longest_unnamed = file.longest_unnamed.max(Duration::from_millis(unnamed_ms.unsigned_abs()));
             file.was_named = true;
@@ -134,6 +141,7 @@ impl JobLedger {
             // A job can outlast its erasure in a loss, but its files may be deleted by then.
             _ if was_erased => Some(Excuse::FileOfErasedJob),
             file if file.may_be_removed => Some(Excuse::DeletedWithCollection),
+            file if file.was_erased_unnamed => Some(Excuse::FileErasedBeforeItsName),
             file if file.is_lost => Some(Excuse::LostWithCore),
             file if kept.is_some_and(|kept| file.longest_unnamed > kept) => Some(Excuse::FileOutlivedWindows),
             _ => None,

@@ -82,11 +82,16 @@ pub(crate) struct JobLedger {
     pub(crate) files: BTreeMap<(String, String), FileEntry>,
 }
 
+#[derive(Debug, Default, Clone, Copy)]
+pub(crate) struct Requests {
+    pub(crate) begun: u32,
+    pub(crate) ended: u32,
+}
+
 /// The requests about a whole job.
 #[derive(Debug, Default)]
 pub(crate) struct JobEntry {
-    /// Whether its erasure was acknowledged before one of several linked clusters deleted the collection.
-    has_erasure_in_deleted: bool,
+    pub(crate) history_erasures: Requests,
     pub(crate) erasure: Erasure,
     /// Whether a practice restore has erased the job, and the original was lost before it had noticed that restore.
     pub(crate) is_erased_in_drill: bool,

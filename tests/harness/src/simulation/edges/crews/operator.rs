@@ -76,7 +76,7 @@ impl Desk {
             Command::SetUp => drop(self.set_up(client).await),
             // An expired job keeps its history, so an operator erases those first.
             Command::Erase => self.erase(client, self.company.expired_job().as_ref().unwrap_or(key)).await,
-            Command::EraseHistory => drop(client.erase(&collection(JOBS), vec![address(JOBS, key).key], true).await),
+            Command::EraseHistory => self.erase_history(client, key).await,
             Command::DeleteAndUndo => self.delete_and_undo(key).await,
             Command::DeleteAndRestore if self.company.may_delete_collection() => self.delete_and_restore(client).await,
             Command::Restore | Command::DeleteAndRestore => {
@@ -87,6 +87,15 @@ impl Desk {
             }
         }
         tracing::info!(?command, "the operator is done");
+    }
+
+    async fn erase_history(&self, client: &Client, key: &str) {
+        self.company.books().ledger.job(key).history_erasures.begun += 1;
+        let erased = client.erase(&collection(JOBS), vec![address(JOBS, key).key], true).await;
+        // Without an answer, the request may take effect later.
+        if erased.is_ok() || erased.is_err_and(|error| error.problem().is_some_and(|it| it.outcome.is_none())) {
+            self.company.books().ledger.job(key).history_erasures.ended += 1;
+        }
     }
 
     /// Creates the collections, unless they exist.

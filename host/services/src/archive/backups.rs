@@ -13,7 +13,7 @@ use super::base::{self, BackupJob, Contents, Manifest, ShardRows};
 use super::files::references;
 use super::names::Line;
 use super::store::{self, Store};
-use super::{ArchiveService, Error, Proof, refusal, refused};
+use super::{ArchiveService, Error, Proof, refusal};
 use crate::archive::limits::{
     ARCHIVE_PAUSE, ARCHIVE_RETRY_PAUSE, BASE_EVERY, BASE_LOG_BYTES_MIN, INVENTORY_EVERY, LOST_FILES_NAMED_MAX,
     PROOF_LOOK_EVERY,
@@ -183,7 +183,6 @@ impl ArchiveService {
     #[doc(hidden)]
     pub async fn back_up(&self, url: &str) -> Result<SingleBackup, Problem> {
         let store = self.claim(url).await?;
-        self.check_not_forked(&store).await.map_err(refused)?;
         let node = &self.0.node;
         // Logged first, so that no erasure misses the backup, and so that a cluster which is restored from it knows it.
         let has_files = node.newest_catalog().await?.format >= Format::CUSTODY;

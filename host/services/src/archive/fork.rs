@@ -17,17 +17,18 @@ struct Position {
 }
 
 impl ArchiveService {
-    /// Folders become older only while their node is stopped. So a node checks its archive once.
-    pub(super) async fn check_archive_once(&self, store: &Store, url: &str) -> Result<(), Error> {
-        if self.0.checked.lock().as_deref() != Some(url) {
-            self.check_not_forked(store).await?;
-            *self.0.checked.lock() = Some(url.to_owned());
+    /// Like [`Self::fork_in`]. Folders become older only while their node is stopped, so a node checks its archive once.
+    pub(super) async fn fork_in_archive(&self, store: &Store, url: &str) -> Result<Option<String>, Error> {
+        if self.0.checked.lock().as_deref() == Some(url) {
+            return Ok(None);
         }
-        Ok(())
+        let fork = self.fork_in(store).await?;
+        *self.0.checked.lock() = fork.is_none().then(|| url.to_owned());
+        Ok(fork)
     }
 
-    /// Checks all shards, so that none of them passes the moment at which the others end.
-    pub(super) async fn check_not_forked(&self, store: &Store) -> Result<(), Error> {
+    /// Says why nothing may be stored. It checks all shards, so that none of them passes the moment at which the others end.
+    pub(super) async fn fork_in(&self, store: &Store) -> Result<Option<String>, Error> {
         let bases = base::all(store, self.line()).await?;
         for shard in self.0.node.shards() {
             let (log, _) = segments(store, self.line(), shard.id).await?;
@@ -37,14 +38,14 @@ impl ArchiveService {
             if let Some(last) = of_log.chain(of_bases).max()
                 && self.has_lost(shard, last).await?
             {
-                return Err(Error::Cluster(format!(
+                return Ok(Some(format!(
                     "the store has the log of shard {} up to SCN {}, and the cluster lacks a part of it, so it runs on older folders: \
                      restore it from that store, or run skerry recover, or use another URL",
                     shard.id, last.scn
                 )));
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Whether the shard lacks an entry, or has another one at its index. An entry that this node has purged counts as equal.

@@ -135,7 +135,9 @@ impl ArchiveService {
         loop {
             let Some(url) = shard.state.catalog().archive.clone() else { return Ok(()) };
             let store = self.open(&url).await?;
-            self.check_archive_once(&store, &url).await?;
+            if let Some(fork) = self.fork_in_archive(&store, &url).await? {
+                return Err(Error::Cluster(fork));
+            }
             let archived = archived::read::<read::Error>(&shard.state.store())?;
             let to = match archived {
                 Some(archived) if archived.scn >= scn => return Ok(()),

@@ -279,8 +279,7 @@ impl ArchiveService {
             self.repair_markers(&url, false).await?;
             return Ok(self.note_loss(&store).await?);
         }
-        let store = self.claim(&url).await?;
-        self.check_not_forked(&store).await.map_err(refused)?;
+        self.claim(&url).await?;
         // The folder may have been emptied since it was last used.
         self.0.marked.lock().retain(|(marked, _), _| *marked != url);
         self.set(Some(url)).await
@@ -315,7 +314,7 @@ impl ArchiveService {
             Err(error) => return Err(refused(error)),
         }
         match store.put(&about, ABOUT.into()).await {
-            Ok(()) => Ok(store),
+            Ok(()) => self.fork_in(&store).await?.map_or(Ok(store), |fork| Err(refused(fork))),
             Err(store::Error::Missing { .. }) => Err(refused(format!("there is no bucket for {url}: create it first"))),
             Err(error) => Err(refused(error)),
         }
@@ -409,6 +408,11 @@ impl ArchiveService {
         if known.iter().any(|point| point.name == name) {
             let detail = format!("there is a restore point {name} already: choose another name");
             return Err(Problem::new(ProblemKind::Refused, detail));
+        }
+        if let Some(url) = self.url().await?
+            && let Some(fork) = self.fork_in_archive(&store, &url).await?
+        {
+            return Err(refused(fork));
         }
         let scn = self.0.node.present_scn().await?;
         self.archive_all(scn).await?;

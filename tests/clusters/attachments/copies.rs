@@ -22,6 +22,15 @@ impl Teams {
         Self { core: cluster.url(0), cluster, socket, north, south }
     }
 
+    fn linked_to(berlin: &Self) -> Self {
+        let munich = Self::start("lww", &[]);
+        berlin.operator(&["cluster", "name", "berlin"]);
+        let file = munich.cluster.folder().join("peer");
+        std::fs::write(&file, berlin.operator(&["token", "create", "munich", "--may", "peer"])).unwrap();
+        munich.operator(&["replica", "link", &berlin.core, "--peer-token", &format!("@{}", file.display())]);
+        munich
+    }
+
     fn operator(&self, arguments: &[&str]) -> String {
         self.cluster.cli_through(&self.socket, arguments).unwrap()
     }
@@ -217,4 +226,45 @@ fn a_writer_may_undo_a_removal_after_many_versions() {
         assert_eq!(teams.put(&teams.north, "1", &json!({ "team": "north", "version": version })), 200);
     }
     assert_eq!(teams.put(&teams.north, "1", &json!({ "team": "north", "photo": photo.name })), 200);
+}
+
+#[test]
+fn a_name_opens_no_file_of_which_a_linked_cluster_has_not_heard() {
+    let berlin = Teams::start("lww", &[]);
+    let munich = Teams::linked_to(&berlin);
+    berlin.patch("1", &json!({ "team": "north" }));
+    until("the order", || munich.cluster.cli_through(&munich.socket, &["get", "orders", "1"]).ok());
+    munich.operator(&["replica", "pause", "berlin"]);
+    let costing = berlin.order("1", "office", 100);
+    let patch = json!({ "notes": costing.name }).to_string();
+    assert_eq!(munich.send(&munich.north, "PATCH", "collections/orders/documents/1", patch), 200);
+    berlin.patch("1", &json!({ "photo": null, "team": "north" }));
+    munich.operator(&["replica", "resume", "berlin"]);
+
+    for city in [&berlin, &munich] {
+        let admin = city.operator(&["token", "create", "office", "--may", "read"]);
+        until("the name and the file", || {
+            let order = city.operator(&["get", "orders", "1"]);
+            let is_merged = order.contains("notes") && order.contains("north") && !order.contains("photo");
+            (is_merged && costing.status_for(admin.trim(), &city.core, "orders/1") == 200).then_some(())
+        });
+        assert_eq!(costing.status_for(&city.north, &city.core, "orders/1"), 409);
+    }
+    munich.attach_as(&munich.north, "1", &costing);
+    for city in [&berlin, &munich] {
+        until("the proof", || (costing.status_for(&city.north, &city.core, "orders/1") == 200).then_some(()));
+    }
+}
+
+#[test]
+fn a_photo_of_an_edge_reaches_its_team_in_a_linked_cluster() {
+    let berlin = Teams::start("lww", &[]);
+    let munich = Teams::linked_to(&berlin);
+    berlin.patch("1", &json!({ "team": "north" }));
+    let edge = berlin.edge(&berlin.north);
+    let photo = Sample::new(berlin.cluster.folder(), 100);
+    run(BINARIES.edge, &edge.url(), &["attach", "orders", "1", "/photo", &photo.path]).unwrap();
+    for city in [&berlin, &munich] {
+        until("the photo", || (photo.status_for(&city.north, &city.core, "orders/1") == 200).then_some(()));
+    }
 }

@@ -18,12 +18,12 @@ use skerry_store::{Direction, KeyRange};
 use tokio::time::timeout;
 
 use super::limits::{COPY_REQUEST_POLL, COPY_WAIT_MAX};
-use super::naming::history_of;
+use super::naming::{history_of, is_withheld, unproven_of};
 use super::transfer::{FileUser, Holder, Supply};
 use super::{AttachmentService, read_rows};
 use crate::archive::files::LocatedFile;
 use crate::archive::limits::{COPIED_PARTS_MAX, FILES_STEP};
-use crate::evaluate::attachments::{Depth, NEWEST, NameHistory};
+use crate::evaluate::attachments::{Depth, NEWEST, NameHistory, unproven_writers};
 use crate::node::Shard;
 use crate::node::maintenance::{Duty, Job, Step};
 use crate::node::refused::Refused;
@@ -137,7 +137,10 @@ impl AttachmentService {
                 id: request.document.clone(),
                 as_of: NEWEST,
             };
-            let has_file = holder.row(request.name).await?.is_some_and(|row| row.is_complete());
+            let has_file = match holder.row(request.name).await? {
+                Some(row) => row.is_complete() && unproven_of(shard, &row).await?.is_empty(),
+                None => false,
+            };
             if !has_file && !holder.copy_from_source(&request.requester, request.name).await? {
                 return Ok(());
             }
@@ -180,7 +183,8 @@ impl AttachmentService {
         // An edge may copy a name, and then delete the source or hand it over. So any retained version counts.
         let is_readable = history_of(shard, scope, &id, name).await?.is_readable(&name)
             || self.is_readable(shard, scope, &id, &file, NEWEST).await?;
-        let is_source = is_readable && !self.is_erased(shard, &row).await?;
+        let is_source =
+            is_readable && !self.is_erased(shard, &row).await? && !is_withheld(shard, scope, &file.at, &row).await?;
         Ok(is_source.then_some(LocatedFile { shard: shard.id, at: file.at, row }))
     }
 }
@@ -205,7 +209,7 @@ impl Holder<'_> {
     }
 }
 
-/// The files that a document does not have complete.
+/// The files that a document does not have complete, or whose names lack a proof.
 ///
 /// Before a write, a name that the document has had already does not count. Its writer may only be saving a form, into which somebody
 /// without the right to the file has put that name.
@@ -219,7 +223,8 @@ async fn lacking(
     read_rows(shard, move |rows| {
         let mut lacking = BTreeSet::new();
         for name in names {
-            if attachment::read(rows, &id, &name)?.is_none_or(|row| !row.is_complete()) {
+            let row = attachment::read(rows, &id, &name)?.filter(StoredFile::is_complete);
+            if row.map(|row| unproven_writers(rows, &row)).transpose()?.is_none_or(|writers| !writers.is_empty()) {
                 lacking.insert(name);
             }
         }

@@ -20,8 +20,10 @@ use super::{AttachmentService, read_rows};
 use crate::archive::limits::FILES_STEP;
 use crate::links::limits::LINK_POLL;
 use crate::links::wire::{Connection, Target};
+use crate::shard::compat::unproven::WriterHash;
 use crate::shard::format::Format;
 use crate::shard::keys::attachment;
+use crate::shard::keys::attachment::StoredFile;
 use crate::shard::keys::file_notes::{self, FileNote};
 use crate::shard::log_effect::RepeatableEffect;
 
@@ -77,6 +79,21 @@ impl FileEnd for LinkedFile<'_> {
     }
 }
 
+async fn copy_with_proofs(file: &FileId, source: Side<'_>, target: Side<'_>) -> Answer<()> {
+    copy(&file.name, (&LinkedFile(source, file), &LinkedFile(target, file)), Naming::Later, &drop).await?;
+    let passed = match source.call(LinkedCall::Proofs(file.clone())).await {
+        Ok(FileReply::Proofs(writers)) if !writers.is_empty() => {
+            target.call(LinkedCall::TakeProofs(file.clone(), writers)).await
+        }
+        other => other,
+    };
+    match passed {
+        // A cluster of release 0.4.0 knows no proofs.
+        Err(problem) if problem.kind == ProblemKind::Malformed => Ok(()),
+        passed => passed.map(drop),
+    }
+}
+
 impl AttachmentService {
     pub(super) async fn serve_link(&self, other: ClusterId, call: LinkedCall) -> Answer<FileReply> {
         let round = self.links.round(other).map(|round| Some((round.timeline, round.number)))?;
@@ -85,6 +102,15 @@ impl AttachmentService {
             LinkedCall::File(file, request) => self.serve(FileUser::Core, file, None, request).await,
             LinkedCall::Lag { is_incoming, reason } => {
                 self.note_lag(other, is_incoming, reason).await.map(|()| FileReply::Written)
+            }
+            LinkedCall::Proofs(FileId { at, name }) => {
+                let row = self.holder(FileUser::Core, at, None).await?.row(name).await?;
+                Ok(FileReply::Proofs(row.iter().flat_map(StoredFile::proven_writers).map(|writer| writer.0).collect()))
+            }
+            LinkedCall::TakeProofs(FileId { at, name }, writers) => {
+                let writers = Vec::from_iter(writers.into_iter().map(WriterHash));
+                self.holder(FileUser::Core, at, None).await?.take_proofs(name, &writers).await?;
+                Ok(FileReply::Written)
             }
             LinkedCall::Feed(None) => Ok(FileReply::Feed(Vec::new(), start)),
             LinkedCall::Feed(Some(cursor)) => self.feed(if cursor.round == round { cursor } else { start }).await,
@@ -181,9 +207,7 @@ impl AttachmentService {
                 if lag.told.as_ref().is_none_or(Option::is_none) {
                     lag.report(source, target, Some("they are being copied".to_owned())).await;
                 }
-                match copy(&file.name, (&LinkedFile(source, file), &LinkedFile(target, file)), Naming::Later, &drop)
-                    .await
-                {
+                match copy_with_proofs(file, source, target).await {
                     Err(problem) if problem.kind == ProblemKind::Unavailable => return Err(problem),
                     Err(problem) if !problem.is_erased() => failed = failed.or(Some(problem.about(&file.at))),
                     Ok(()) | Err(_) => {}

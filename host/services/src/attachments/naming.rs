@@ -9,14 +9,18 @@ use skerry_channel::authority::Scope;
 use skerry_channel::rights::{Right, Rights};
 use skerry_model::attachment::Attachment;
 use skerry_model::problem::ProblemKind;
-use skerry_model::request::Consistency;
+use skerry_model::request::{Address, Consistency};
 use skerry_model::{DocumentKey, VersionId};
 
+use super::collect::shared_address;
 use super::{AttachmentService, read_rows};
 use crate::documents::refused::catch_up_with_work;
-use crate::evaluate::attachments::{Depth, NEWEST, NameHistory, Searched, names_in_report, search_versions};
+use crate::evaluate::attachments::{
+    Depth, NEWEST, NameHistory, NameVerdict, Searched, names_in_report, search_versions, unproven_writers,
+};
 use crate::evaluate::{may_read, may_read_newest};
 use crate::node::Shard;
+use crate::shard::compat::unproven::WriterHash;
 use crate::shard::keys::attachment::{self, StoredFile};
 use crate::shard::keys::copies::{self, Content, CopyKind, CopyPage};
 use crate::shard::keys::{erasure, refused};
@@ -160,7 +164,25 @@ pub(super) async fn may_name(
 ) -> Answer<bool> {
     let document = id.clone();
     let row = read_rows(shard, move |rows| attachment::read(rows, &document, &name)).await?;
-    Ok(history_of(shard, scope, id, name).await?.allows(writer, &name, row.as_ref()))
+    let is_shared = shared_address(shard, id).is_some();
+    Ok(history_of(shard, scope, id, name).await?.judge(writer, &name, row.as_ref(), is_shared) == NameVerdict::Allowed)
+}
+
+/// Whether an unproven name keeps a file from a scope. The right to a key covers all files.
+pub(super) async fn is_withheld(shard: &Shard, scope: &Scope, at: &Address, file: &StoredFile) -> Answer<bool> {
+    Ok(!has_key(scope, at) && !unproven_of(shard, file).await?.is_empty())
+}
+
+pub(super) async fn unproven_of(shard: &Shard, file: &StoredFile) -> Answer<Vec<WriterHash>> {
+    if shared_address(shard, &file.document).is_none() {
+        return Ok(Vec::new());
+    }
+    let file = file.clone();
+    read_rows(shard, move |rows| unproven_writers(rows, &file)).await
+}
+
+pub(super) fn has_key(scope: &Scope, at: &Address) -> bool {
+    scope.check_content(true, |rights| rights.include(&Right::to_read(at.collection.clone(), &at.key)))
 }
 
 /// Whether a version after one and up to another names a file. `None` if not all of them could be searched.

@@ -1,5 +1,6 @@
 //! Answers the requests of a transfer, within the rights of their sender.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,7 +19,7 @@ use skerry_model::{Scn, VersionId};
 use tokio::time::timeout;
 
 use super::limits::{BEGUN_PARTS_MAX, ROW_CHANGES_MAX, UPLOAD_TIME_MAX};
-use super::naming::may_name;
+use super::naming::{has_key, is_withheld, may_name, unproven_of};
 use super::{AttachmentService, read_rows};
 use crate::archive::files::{FileFolder, LocatedFile, PartCheck, UploadAt};
 use crate::archive::limits::COPIED_PARTS_MAX;
@@ -26,6 +27,7 @@ use crate::documents::requests::collection_at;
 use crate::evaluate::attachments::NEWEST;
 use crate::node::Shard;
 use crate::node::steps::known;
+use crate::shard::compat::unproven::WriterHash;
 use crate::shard::format::Format;
 use crate::shard::keys::attachment::{self, DocumentHash, FileChange, FileState, StoredFile, Upload};
 use crate::shard::keys::erasure;
@@ -248,6 +250,7 @@ impl Holder<'_> {
             revision: Scn::ZERO,
             suppliers: Vec::new(),
             last_named: None,
+            vouched: BTreeSet::new(),
         })
     }
 
@@ -284,9 +287,11 @@ impl Holder<'_> {
     async fn needs_proof(&self, name: Attachment) -> Answer<bool> {
         let FileUser::Client(sender) = self.sender else { return Ok(false) };
         let is_checked = sender.rights.have_selectors() && self.shard.state.catalog().format >= Format::CUSTODY;
-        Ok(is_checked
-            && self.row(name).await?.is_some_and(|row| row.is_complete())
-            && !may_name(self.shard, &self.sender.scope(), &self.id, name, sender.signature().name()).await?)
+        let Some(row) = self.row(name).await?.filter(|row| is_checked && row.is_complete()) else { return Ok(false) };
+        let scope = self.sender.scope();
+        let writer = sender.signature();
+        Ok(!may_name(self.shard, &scope, &self.id, name, writer.name()).await?
+            || (!row.is_supplied_by(writer.name()) && is_withheld(self.shard, &scope, &self.at, &row).await?))
     }
 
     async fn check_named(&self, reader: FileUser<'_>, name: Attachment) -> Answer<()> {
@@ -304,7 +309,10 @@ impl Holder<'_> {
         if row.is_none() || matches!(self.sender, FileUser::Client(sender) if !sender.rights.are_all()) {
             self.check_named(self.sender, name).await?;
         }
-        row.ok_or_else(Problem::attachment_pending)
+        match row {
+            Some(row) if !is_withheld(self.shard, &self.sender.scope(), &self.at, &row).await? => Ok(row),
+            Some(_) | None => Err(Problem::attachment_pending()),
+        }
     }
 
     async fn read(&self, file: &StoredFile, part: usize, (from, bytes): (usize, usize)) -> Answer<FileReply> {
@@ -362,6 +370,9 @@ impl Holder<'_> {
             let check = if is_repeat { PartCheck::Hash } else { PartCheck::Size };
             let present = objects.present(&self.located(wanted.clone()), check).await?;
             wanted.objects = present.iter().copied().collect::<Option<_>>().unwrap_or(wanted.objects);
+            if self.may_vouch(supply, &wanted) {
+                wanted.vouch_for(unproven_of(self.shard, &wanted).await?);
+            }
             if stored.as_ref() != Some(&wanted) {
                 stored = self.service.change(self.shard, FileChange::Put(wanted.clone())).await?;
             }
@@ -372,6 +383,28 @@ impl Holder<'_> {
                 }
                 return Ok((wanted.upload, missing));
             }
+        }
+        Err(unavailable("other requests keep changing the file: try again"))
+    }
+
+    /// Whoever has a file, or may read it whatever its document says, could also write its name.
+    fn may_vouch(&self, supply: Supply<'_>, row: &StoredFile) -> bool {
+        let (Supply::Bytes(writer) | Supply::List(Some(writer))) = supply else { return false };
+        let is_privileged = matches!(self.sender, FileUser::Client(_)) && has_key(&self.sender.scope(), &self.at);
+        row.is_supplied_by(writer) || (is_privileged && row.is_complete())
+    }
+
+    /// Notes the writers that have proved a file in a linked cluster.
+    pub(super) async fn take_proofs(&self, name: Attachment, writers: &[WriterHash]) -> Answer<()> {
+        let mut stored = self.row(name).await?;
+        for _ in 0..ROW_CHANGES_MAX {
+            let Some(row) = stored.filter(StoredFile::is_complete) else { return Ok(()) };
+            let mut wanted = row.clone();
+            wanted.vouch_for(writers.iter().copied());
+            if wanted == row || self.shard.state.catalog().format < Format::CUSTODY {
+                return Ok(());
+            }
+            stored = self.service.change(self.shard, FileChange::Put(wanted)).await?;
         }
         Err(unavailable("other requests keep changing the file: try again"))
     }

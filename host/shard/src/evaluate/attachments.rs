@@ -2,6 +2,13 @@
 //! selectors may add a name only if that opens no file which was hidden from this writer.
 //!
 //! A right to a key covers all versions, and so all files of a document. Such a writer needs no check.
+//!
+//! # Unproven names
+//!
+//! A cluster cannot tell a new file from one that a linked cluster hides, and of which it has not heard. An edge also names its file
+//! before the upload. So a shared document takes such a name, and keeps a note of its writer that travels with it. Each cluster hides the
+//! file from readers under selectors until that writer, or somebody after that write, has supplied the bytes. Links pass these proofs
+//! on with the files.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,10 +29,12 @@ use super::rights::{WriteRights, may_read};
 use super::{Context, WorkingDocument, chooser, report_conflicts, storage_problem};
 use crate::shard::DocumentId;
 use crate::shard::catalog::{Catalog, Collection};
+use crate::shard::compat::unproven::WriterHash;
 use crate::shard::format::Format;
 use crate::shard::keys::attachment::{self, StoredFile};
 use crate::shard::keys::erasure;
 use crate::shard::keys::refused::ListedWork;
+use crate::shard::limits::UNPROVEN_NAMES_MAX;
 use crate::shard::read::{self, VersionedView};
 
 pub const NEWEST: VersionId = VersionId::last_of(Scn::from_bits(u64::MAX));
@@ -90,6 +99,50 @@ pub fn search_versions(
     Ok(searched)
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NameVerdict {
+    /// The writer can read the file, has supplied it, or is the first to name it.
+    Allowed,
+    /// Only a linked cluster may know the file.
+    Unproven,
+    /// The document has had the file, and the writer could not read it.
+    Hidden,
+}
+
+/// The unproven names that one write adds.
+#[derive(Debug, Default)]
+#[must_use]
+pub(super) struct UnprovenNames(Vec<(Attachment, WriterHash)>);
+
+impl UnprovenNames {
+    /// Call it before the version of the write is added.
+    pub(super) fn note_in(self, working: &mut WorkingDocument) {
+        for (name, writer) in self.0 {
+            working.change_claims(|claims| claims.add_unproven(&name, writer));
+        }
+    }
+
+    /// For a write that cannot note them.
+    pub(super) fn refuse(self) -> Result<(), Problem> {
+        self.0.first().map_or(Ok(()), |(name, _)| {
+            let detail =
+                format!("this cluster does not have the file {name} from you: attach it before you write its name");
+            Err(Problem::new(ProblemKind::NotAllowed, detail))
+        })
+    }
+}
+
+/// The writers whose unproven names keep a file from readers under selectors.
+///
+/// # Errors
+/// If rows cannot be read.
+pub fn unproven_writers(rows: &dyn OrderedStore, file: &StoredFile) -> Result<Vec<WriterHash>, read::Error> {
+    let (collection, key) = &file.document;
+    let Some((_, newest)) = read::newest(rows, *collection, key)? else { return Ok(Vec::new()) };
+    let proven = file.proven_writers();
+    Ok(newest.version.claims.unproven(&file.name).filter(|writer| !proven.contains(writer)).collect())
+}
+
 /// What the versions of a document say about some files.
 pub struct NameHistory {
     named: BTreeSet<Attachment>,
@@ -132,17 +185,25 @@ impl NameHistory {
         self.readable.contains(name)
     }
 
-    /// Whether `writer` opens nothing by naming a file. `row` is that of the file in this document.
+    /// What `writer` would open by naming a file. `row` is that of the file in this document.
     #[must_use]
-    pub fn allows(&self, writer: &str, name: &Attachment, row: Option<&StoredFile>) -> bool {
-        // One party may upload a file, and another one write its name for the first time.
+    pub fn judge(&self, writer: &str, name: &Attachment, row: Option<&StoredFile>, is_shared: bool) -> NameVerdict {
+        if self.is_readable(name) || row.is_some_and(|row| row.is_supplied_by(writer)) {
+            return NameVerdict::Allowed;
+        }
         let is_new = !self.has_named(name)
             && row.is_none_or(|row| row.last_named.is_none())
             && match (row, self.searched) {
                 (Some(row), Searched::Since(since)) => since.millis() <= row.upload.began_ms,
                 (None, Searched::Since(_)) | (_, Searched::Found | Searched::All) => true,
             };
-        is_new || self.is_readable(name) || row.is_some_and(|row| row.is_supplied_by(writer))
+        // One party may upload a file, and another one write its name for the first time.
+        let is_uploaded_here = row.is_some_and(|row| row.is_complete() && !row.suppliers.is_empty());
+        match is_new {
+            false => NameVerdict::Hidden,
+            true if is_shared && !is_uploaded_here => NameVerdict::Unproven,
+            true => NameVerdict::Allowed,
+        }
     }
 }
 
@@ -161,17 +222,26 @@ pub(super) struct NamingWrite<'a> {
 }
 
 impl WriteRights<'_> {
+    fn checks_files(self) -> bool {
+        let catalog = &self.context.catalog;
+        self.checks.scope.is_by_content() && catalog.format >= Format::CUSTODY && catalog.file_store().is_some()
+    }
+
+    /// Whether a first version has names that only [`Self::check_files`] can judge. A linked cluster may have the document already.
+    pub(super) fn may_add_unproven(self, first: &View) -> bool {
+        self.checks_files() && self.collection.shared().is_some() && names_in(Some(first)).next().is_some()
+    }
+
     /// Checks the names that a write adds to the view or to the conflicts.
     pub(super) fn check_files(
         self,
         write: NamingWrite<'_>,
         view: Option<&View>,
         conflicts: u32,
-    ) -> Result<(), Problem> {
+    ) -> Result<UnprovenNames, Problem> {
         let working = write.working;
-        let catalog = &self.context.catalog;
-        if !self.checks.scope.is_by_content() || catalog.format < Format::CUSTODY || catalog.file_store().is_none() {
-            return Ok(());
+        if !self.checks_files() {
+            return Ok(UnprovenNames::default());
         }
         let mut added = BTreeSet::from_iter(names_in(view));
         if conflicts > 0 {
@@ -185,9 +255,9 @@ impl WriteRights<'_> {
         self.check_added_files(write, added)
     }
 
-    fn check_added_files(self, write: NamingWrite<'_>, added: BTreeSet<Attachment>) -> Result<(), Problem> {
+    fn check_added_files(self, write: NamingWrite<'_>, added: BTreeSet<Attachment>) -> Result<UnprovenNames, Problem> {
         let NamingWrite { rows, working, own } = write;
-        let RuleUse::Judge(signature) = self.checks.rule else { return Ok(()) };
+        let RuleUse::Judge(signature) = self.checks.rule else { return Ok(UnprovenNames::default()) };
         let mut hidden = added;
         // A link brings changes without the versions that they have made, also this cluster's own changes after a loss.
         let shared = working.document().and_then(MergeDocument::json).filter(|_| self.collection.shared().is_some());
@@ -195,47 +265,53 @@ impl WriteRights<'_> {
             Some((json, own)) if !hidden.is_empty() => json.files_named_by_others(own, &hidden)?,
             Some(_) | None => BTreeSet::new(),
         };
+        let mut unproven = Vec::new();
         for depth in [Depth::Recent, Depth::Thorough] {
             if hidden.is_empty() {
-                return Ok(());
+                break;
             }
             let history =
                 NameHistory::read(rows, self.checks.scope, &self.context.catalog, &working.place(), &hidden, depth);
             let mut history = history.map_err(|error| storage_problem(&error))?;
             history.named.extend(&named_elsewhere);
-            hidden = self.without_proof(rows, working, signature.name(), &history, hidden)?;
+            for name in std::mem::take(&mut hidden) {
+                match self.judge_name(write, signature.name(), &history, &name)? {
+                    NameVerdict::Allowed => {}
+                    NameVerdict::Unproven => unproven.push((name, WriterHash::of(signature.name()))),
+                    NameVerdict::Hidden => drop(hidden.insert(name)),
+                }
+            }
         }
         if !hidden.is_empty() {
             hidden = &hidden - &self.names_in_stored_conflicts(rows, &working.place())?;
         }
-        hidden.first().map_or(Ok(()), |name| {
+        if let Some(name) = hidden.first() {
             let detail = format!(
                 "the document has had the file {name}, but no retained version that you may read names it: leave its name out, or attach the \
                  file again"
             );
-            Err(Problem::new(ProblemKind::NotAllowed, detail))
-        })
+            return Err(Problem::new(ProblemKind::NotAllowed, detail));
+        }
+        let has_room = working.claims().claimants().len() + unproven.len() <= UNPROVEN_NAMES_MAX;
+        let unproven = UnprovenNames(unproven);
+        if has_room { Ok(unproven) } else { unproven.refuse().map(|()| UnprovenNames::default()) }
     }
 
-    /// The names for which the history and the rows of the files give `writer` no proof.
-    fn without_proof(
+    fn judge_name(
         self,
-        rows: &dyn OrderedStore,
-        working: &WorkingDocument,
+        NamingWrite { rows, working, .. }: NamingWrite<'_>,
         writer: &str,
         history: &NameHistory,
-        names: BTreeSet<Attachment>,
-    ) -> Result<BTreeSet<Attachment>, Problem> {
-        let id = working.place();
-        let mut hidden = BTreeSet::new();
-        for name in names {
-            let row = attachment::read(rows, &id, &name).map_err(|error| storage_problem(&error))?;
-            let last_named = row.as_ref().and_then(|row| row.last_named.as_ref());
-            if !history.allows(writer, &name, row.as_ref()) && !self.could_read(working, last_named)? {
-                hidden.insert(name);
-            }
-        }
-        Ok(hidden)
+        name: &Attachment,
+    ) -> Result<NameVerdict, Problem> {
+        let row = attachment::read(rows, &working.place(), name).map_err(|error| storage_problem(&error))?;
+        let verdict = history.judge(writer, name, row.as_ref(), self.collection.shared().is_some());
+        let last_named = row.as_ref().and_then(|row| row.last_named.as_ref());
+        Ok(if verdict == NameVerdict::Hidden && self.could_read(working, last_named)? {
+            NameVerdict::Allowed
+        } else {
+            verdict
+        })
     }
 
     /// Whether the scope covers an earlier version of a merge document. An offline edit may be older than the history.
@@ -294,16 +370,16 @@ pub fn check_applied_files(
     let edge = Writer::edge(&listed.replica, context.cluster);
     let write = NamingWrite { rows, working: &working, own: Some(OwnChanges::Of(&edge)) };
     let checked = WriteRights::new(&authority, context, collection).check_added_files(write, added);
-    checked.map_err(|problem| match problem.kind {
-        ProblemKind::NotAllowed => Problem::new(
-            ProblemKind::Refused,
-            format!(
-                "the work cannot be applied, because it names a removed file that {} could not read",
-                listed.writer
-            ),
-        ),
-        _ => problem,
-    })
+    let reason = match checked {
+        Ok(UnprovenNames(names)) if names.is_empty() => return Ok(()),
+        // The applier's write would open the file, whoever supplies it.
+        Ok(_) => format!("it names a file that {} has not uploaded to this cluster yet", listed.writer),
+        Err(problem) if problem.kind == ProblemKind::NotAllowed => {
+            format!("it names a removed file that {} could not read", listed.writer)
+        }
+        Err(problem) => return Err(problem),
+    };
+    Err(Problem::new(ProblemKind::Refused, format!("the work cannot be applied, because {reason}")))
 }
 
 /// The names in the candidates of all conflicts. Ancestors do not count, because a writer can start a conflict on any earlier version.

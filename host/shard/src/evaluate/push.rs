@@ -336,6 +336,7 @@ impl DocumentPush<'_> {
         // After a panic or a refusal, the merge gives the verdict.
         let first = catch_unwind(AssertUnwindSafe(|| {
             let first = self.engine.first_version(&change.delta, self.author, now_ms);
+            let first = first.filter(|first| !self.rights.may_add_unproven(&first.view));
             first.filter(|first| self.rights.check_creation(&change.key, &first.view).is_ok())
         }));
         let Ok(Some(first)) = first else { return false };
@@ -413,14 +414,14 @@ impl DocumentPush<'_> {
             let new = settled_view(self.context, self.collection, working, self.resolver, &mut deltas)?;
             self.rights.check_result(working.key(), new.view.as_ref())?;
             let naming = NamingWrite { rows: self.rows, working, own: Some(OwnChanges::Of(&self.author.origin)) };
-            self.rights.check_files(naming, new.view.as_ref(), new.conflicts.open())?;
+            let unproven = self.rights.check_files(naming, new.view.as_ref(), new.conflicts.open())?;
             let next = NextVersion { rights: self.rights, working, new: &new };
             next.check_pushed(self.push, changes)?;
             self.rights.judge_merged(working, &deltas[..pushed], new.view.as_ref())?;
-            Ok::<_, Problem>(new)
+            Ok::<_, Problem>((new, unproven))
         }));
-        let new = match viewed {
-            Ok(Ok(new)) => new,
+        let (new, unproven) = match viewed {
+            Ok(Ok(checked)) => checked,
             Ok(Err(problem)) if problem.kind == ProblemKind::Unavailable => return Err(problem),
             Ok(Err(problem)) => return Ok(Err(refusal(problem.kind, problem.detail))),
             Err(_panic) => return Ok(Err(refusal(ProblemKind::Internal, "the document cannot be viewed".to_owned()))),
@@ -429,6 +430,7 @@ impl DocumentPush<'_> {
             let (collection, key) = working.place();
             tracing::info!(%collection, %key, by = %self.author.origin.name(), "an edge has brought a deleted document back");
         }
+        unproven.note_in(working);
         working.push(self.author, time_ms, new, Some(deltas));
         Ok(Ok(verdicts))
     }

@@ -113,7 +113,9 @@ fn first_version(
     let (author, time_ms) = (&context.core_in(collection), context.time_ms());
     let circumstances = WriteContext { author, time_ms, number: None, base: None, seen: None };
     let first = engine.first_write(&request.write, &circumstances, Basis::without_resolver(true));
-    first.filter(|first| rights.check_creation(working.key(), &first.view).is_ok())
+    first.filter(|first| {
+        !rights.may_add_unproven(&first.view) && rights.check_creation(working.key(), &first.view).is_ok()
+    })
 }
 
 /// Evaluates one write. If the view of a merge document cannot be computed, `working` loses that document.
@@ -197,7 +199,7 @@ fn strict(
         }
     };
     rights.check_result(working.key(), view.as_ref())?;
-    rights.check_files(NamingWrite { rows, working, own: None }, view.as_ref(), 0)?;
+    rights.check_files(NamingWrite { rows, working, own: None }, view.as_ref(), 0)?.refuse()?;
     if let Some(schema) = rights.schema()? {
         schema.check_write_with(&|| present_view(rows, collection, working), view.as_ref())?;
     }
@@ -280,7 +282,7 @@ fn merge(
     let new = settled_view(context, collection, working, resolver.as_ref(), &mut deltas).and_then(|new| {
         rights.check_result(working.key(), new.view.as_ref())?;
         let naming = NamingWrite { rows, working, own: before.as_ref().map(OwnChanges::After) };
-        rights.check_files(naming, new.view.as_ref(), new.conflicts.open())?;
+        let unproven = rights.check_files(naming, new.view.as_ref(), new.conflicts.open())?;
         let next = NextVersion { rights, working, new: &new };
         let view = new.view.as_ref();
         if is_checked {
@@ -296,9 +298,10 @@ fn merge(
                 rights.judge_merged(working, &deltas[..1], view)?;
             }
         }
-        Ok(new)
+        Ok((new, unproven))
     });
-    let new = new.inspect_err(|_| working.merge = None)?;
+    let (new, unproven) = new.inspect_err(|_| working.merge = None)?;
+    unproven.note_in(working);
     working.push(&context.core, context.time_ms(), new, Some(deltas));
     Ok(true)
 }

@@ -94,6 +94,14 @@ impl Claims {
         self.0.iter_mut().filter(move |((claimant, _), _)| *claimant == cluster).map(|(_, claim)| claim)
     }
 
+    pub(crate) fn claimants(&self) -> impl ExactSizeIterator<Item = (ClusterId, Nonce)> {
+        self.0.keys().copied()
+    }
+
+    pub(super) fn add_empty(&mut self, claimant: (ClusterId, Nonce)) {
+        self.0.entry(claimant).or_default();
+    }
+
     pub(crate) fn listings(&self) -> u64 {
         self.0.values().map(|claim| claim.listings).sum()
     }

@@ -109,5 +109,7 @@ pub(super) const CLOCK_GAP_PROBATION: Duration = Duration::from_secs(24 * 60 * 6
 
 /// The writers whom the row of an attachment remembers as its suppliers.
 pub(crate) const FILE_SUPPLIERS_MAX: usize = 8;
+/// The names of files that writers have added to one shared document without a proof. Each takes about 50 bytes in every version.
+pub(crate) const UNPROVEN_NAMES_MAX: usize = 2_000;
 /// While the last SCN is further ahead of the clock than this, a recent time names no moment.
 pub(crate) const SCN_AHEAD_TOLERATED: Duration = Duration::from_secs(60);

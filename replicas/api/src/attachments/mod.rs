@@ -24,6 +24,7 @@ use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, FuturesOrdered};
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
+use skerry_model::Nonce;
 use skerry_model::attachment::{Attachment, PART_BYTES, PartList};
 use skerry_model::compat::reason::{FILE_DAMAGED, Reason};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
@@ -101,6 +102,10 @@ pub enum LinkedCall {
         is_incoming: bool,
         reason: Option<String>,
     },
+    /// Asks for the hashes of the writers who have proved that they may name a file.
+    Proofs(FileId),
+    /// Passes these on to a cluster that has the file.
+    TakeProofs(FileId, Vec<Nonce>),
 }
 
 /// A position among the complete files of a cluster.
@@ -119,6 +124,7 @@ pub enum FileReply {
     Missing(Vec<usize>),
     Written,
     Feed(Vec<FileId>, FileCursor),
+    Proofs(Vec<Nonce>),
 }
 
 impl FileRequest {

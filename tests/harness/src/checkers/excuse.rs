@@ -55,6 +55,7 @@ excuses! {
     WorkInDoubt: Manual("develop/refused-work.md", "work from before a restore or recovery can be neither applied nor retried"),
     ResolverRefusesWork: Manual("develop/refused-work.md", "If it refuses, fails or asks which whole document to keep"),
     WorkNamesHiddenFile: Manual("develop/attachments.md", "Otherwise the office cannot apply that work either."),
+    WorkNamesUnsentFile: Manual("develop/attachments.md", "The office can apply your refused work only after that upload"),
     RetriedAfterLoss: Manual("develop/refused-work.md", "The core may have it, or get it back, so it could count twice."),
     UnnoticedDrill: Manual("operate/recovery.md", "An original that is not running cannot mark it"),
     FileWasCopied: Manual("operate/remove-data.md", "A file that was copied to another document stays there"),

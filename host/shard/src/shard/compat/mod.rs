@@ -2,6 +2,8 @@
 
 pub mod log;
 mod stranded;
+#[doc(hidden)]
+pub mod unproven;
 
 use skerry_store::Batch;
 

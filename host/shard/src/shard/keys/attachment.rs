@@ -7,6 +7,8 @@
 //! cluster, direction  ->  how far the files of a link are copied
 //! ```
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use skerry_model::attachment::{Attachment, PartList};
@@ -15,8 +17,9 @@ use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 
 use super::{RowKind, version};
 use crate::shard::DocumentId;
+use crate::shard::compat::unproven::WriterHash;
 use crate::shard::format::Format;
-use crate::shard::limits::FILE_SUPPLIERS_MAX;
+use crate::shard::limits::{FILE_SUPPLIERS_MAX, UNPROVEN_NAMES_MAX};
 use crate::shard::read::{self, Error};
 
 /// Names the folder with the objects of one file. A late deletion cannot hit a later upload of the same file.
@@ -73,6 +76,10 @@ pub struct StoredFile {
     /// The last version of a merge document that has named the file. It shows who could read the file after the history is deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_named: Option<engine::Version>,
+    /// Further writers whose [unproven names](crate::evaluate::attachments) count: they have supplied the file to a linked cluster, or
+    /// somebody has supplied it after they had named it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub vouched: BTreeSet<WriterHash>,
 }
 
 /// Has no effect unless the row has the revision of the file.
@@ -101,6 +108,19 @@ impl StoredFile {
     #[must_use]
     pub fn is_supplied_by(&self, writer: &str) -> bool {
         self.is_complete() && self.suppliers.iter().any(|supplier| supplier == writer)
+    }
+
+    /// All writers whose names of this file count. None do before it is complete.
+    #[must_use]
+    pub fn proven_writers(&self) -> BTreeSet<WriterHash> {
+        let suppliers = self.suppliers.iter().map(|supplier| WriterHash::of(supplier));
+        suppliers.chain(self.vouched.iter().copied()).filter(|_| self.is_complete()).collect()
+    }
+
+    pub fn vouch_for(&mut self, writers: impl IntoIterator<Item = WriterHash>) {
+        let proven = self.proven_writers();
+        let room = UNPROVEN_NAMES_MAX.saturating_sub(self.vouched.len());
+        self.vouched.extend(writers.into_iter().filter(|writer| !proven.contains(writer)).take(room));
     }
 
     pub fn add_supplier(&mut self, writer: &str) {

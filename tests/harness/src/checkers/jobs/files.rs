@@ -10,7 +10,7 @@ use super::super::excuse::Excuse;
 use super::super::ledger::Witness;
 use super::rights::is_only_for_office;
 use super::versions::JobVersion;
-use super::{Erasure, JobLedger, Mark, mark_text};
+use super::{Erasure, JobLedger, Mark, mark_text, marks_in};
 
 const NAME_PREFIX: &str = "skerry-file:";
 /// The field in which the office keeps a file for itself.
@@ -124,6 +124,19 @@ impl JobLedger {
             file.was_named && unnamed.zip(self.history).is_some_and(|(unnamed, history)| unnamed > history)
         };
         self.files.iter().any(|((of, _), file)| of == job && (is_borrowed(file) || is_forgotten(file)))
+    }
+
+    /// Whether one of these writes has, or builds on, a file that a technician has made or borrowed. After a loss, any name may be new to a cluster.
+    pub(crate) fn has_file_in(&self, job: &str, marks: &[Mark]) -> bool {
+        let is_earlier = |mark: &Mark| marks.iter().any(|own| own >= mark);
+        let is_of_device = |file: &FileEntry| {
+            !matches!(file.witness, Some(Witness::Cluster(_)))
+                && marks_in(&file.content).first().is_some_and(is_earlier)
+        };
+        let is_borrowed = |file: &FileEntry| file.borrowed_in.iter().any(is_earlier);
+        self.files
+            .iter()
+            .any(|((of, _), file)| of == job && (is_of_device(file) || is_borrowed(file) || self.losses > 0))
     }
 
     /// Judges that a technician has got the bytes of a file.

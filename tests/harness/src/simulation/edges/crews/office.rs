@@ -390,6 +390,8 @@ impl Desk {
             self.company.has(Feature::Questions).then_some(Excuse::ResolverRefusesWork)
         } else if says("it names a removed file") {
             ledger.has_hidden_name(job, marks, books.now_ms).then_some(Excuse::WorkNamesHiddenFile)
+        } else if says("has not uploaded to this cluster yet") {
+            (ledger.is_linked && ledger.has_file_in(job, marks)).then_some(Excuse::WorkNamesUnsentFile)
         } else if says("it changes a document that does not exist") {
             Some(Excuse::PatchNeedsDocument)
         } else {

@@ -120,7 +120,8 @@ impl LinkService {
     }
 
     /// Whether this cluster holds back a linked cluster's version of a document, or its whole collection.
-    pub(crate) async fn is_held(&self, at: Address) -> Result<bool, Problem> {
+    #[doc(hidden)]
+    pub async fn is_held(&self, at: Address) -> Result<bool, Problem> {
         let service = self.clone();
         self.read_aside(move || {
             for remote in service.remote_shards() {

@@ -63,6 +63,7 @@ excuses! {
     FileOutlivedWindows: Manual("operate/attachment-store.md", "After it has lost its name, it stays until"),
 
     RepeatIsNotMarked: Bug("a stored response lacks `Idempotent-Replayed` if a leader fails during the repeated request"),
+    RepeatOfHeldWrite: Bug("a cluster that holds back a linked write confirms its repetition, although the write can still be lost"),
     DetourRestoresOldValue: Bug("a retried or applied patch writes the values that its author left alone"),
     DetourDropsItem: Bug("a retried or applied patch removes the list items that others have added"),
     DetourRepeatsItem: Bug("a retried or applied form doubles the items of a list, if its author saw other work that was refused"),

@@ -22,6 +22,7 @@ use skerry_model::transaction::{Action, Committed, Transaction};
 use super::super::World;
 use super::super::edges::{ORDER_DOCUMENTS, STRICT};
 use super::super::machine::Machine;
+use crate::checkers::excuse::{Excuse, Findings};
 use crate::checkers::ledger::{Ledger, Mark, Witness};
 use crate::checkers::{Added, COUNTER_BASE, Shown, orders};
 use crate::cities::CITIES;
@@ -140,7 +141,7 @@ impl Customers {
         match kind {
             0..3 => self.buy(machine, city, Purchase::Payment, false),
             3..6 => self.buy(machine, city, Purchase::Payment, true),
-            6 | 7 => self.repeat(machine, city),
+            6 | 7 => self.repeat(machine, city, &world.findings),
             8 | 9 => self.buy(machine, city, Purchase::Visit, false),
             10 | 11 => self.buy(machine, city, Purchase::Rent, false),
             12 => self.buy_at_edge(world, Purchase::Visit),
@@ -203,20 +204,32 @@ impl Customers {
     }
 
     /// Repeats the oldest payment of another cluster, as a client does after a failover.
-    fn repeat(&self, machine: &Machine, city: usize) {
+    fn repeat(&self, machine: &Machine, city: usize, findings: &Findings) {
         let Some(services) = machine.services() else { return };
         let take = |all: &mut Vec<(u32, usize)>| all.extract_if(.., |(_, first)| *first != city).next();
         let Some((number, _)) = self.plans.lock().repeatable.as_mut().and_then(take) else { return };
         let (ledger, name) = (Arc::clone(&self.ledger), Purchase::Payment.name(number));
+        let findings = findings.clone();
         self.spawn_write(machine, async move {
             let before = read_together(&services, &PAYMENT_DOCUMENTS).await.unwrap_or_default();
 
             ledger.lock().repeat(&name);
             let answer = send(&services, Purchase::Payment, number, true).await;
+            let mut is_held = false;
+            for at in PAYMENT_DOCUMENTS.iter().filter(|_| answer.is_repeated) {
+                is_held |= services.links.is_held(at.clone()).await == Ok(true);
+            }
             if answer.result.is_ok() {
                 let mut ledger = ledger.lock();
                 ledger.answer_repeat(&name, answer.is_repeated, &before);
-                ledger.acknowledge(&name, Witness::Cluster(city));
+                match is_held {
+                    true => findings.excuse(
+                        Excuse::RepeatOfHeldWrite,
+                        &name,
+                        format!("cluster {city} holds one of its documents"),
+                    ),
+                    false => ledger.acknowledge(&name, Witness::Cluster(city)),
+                }
             }
         });
     }

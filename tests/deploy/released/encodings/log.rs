@@ -139,7 +139,7 @@ fn stored_file(state: FileState) -> StoredFile {
         revision: SCN,
         suppliers: Vec::new(),
         last_named: None,
-        vouched: Default::default(),
+        vouched: std::collections::BTreeSet::new(),
     }
 }
 

@@ -10,6 +10,8 @@ mod create_only;
 #[cfg(test)]
 mod cuts;
 #[cfg(test)]
+mod detours;
+#[cfg(test)]
 mod duplicates;
 #[cfg(test)]
 mod echoes;

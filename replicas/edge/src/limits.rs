@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use skerry_channel::limits::{CHANGE_BYTES_MAX, PULL_WAIT_MS_MAX};
 
-/// Length of a document whose patches of lists are stored as PUTs when its epoch ends, in bytes. Each takes twice that.
-pub(crate) const RESTATED_DOCUMENT_BYTES_MAX: usize = 64 << 10;
+/// Length of a document that is stored with each patch of a list when its epoch ends, and with each stranded splice, in bytes.
+pub(crate) const WHOLE_BASE_BYTES_MAX: usize = 64 << 10;
 /// The most unsent changes in the outbox, in bytes with their operations. Beyond that, writes are answered with 429.
 pub const OUTBOX_BYTES_MAX: usize = 256 << 20;
 /// The most commands that wait for the owner of the replica. Beyond that, requests are answered with 429.

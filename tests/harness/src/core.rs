@@ -1,6 +1,7 @@
 //! A core without network and without Raft: the real code for evaluation, records, applying and the feed over a
 //! simulated disk, with one log per shard.
 
+mod detours;
 mod links;
 mod resolvers;
 
@@ -43,6 +44,10 @@ const RENEWAL: RenewalRule = RenewalRule { history_bytes: 3_000, writers: 2, sil
 pub struct Core {
     /// Its clock, in milliseconds since 1970.
     pub now_ms: u64,
+    /// With which it judges the pushes of edges.
+    pub edges: Authority,
+    /// Whether long histories begin new epochs by themselves.
+    pub renews: bool,
     cluster: ClusterId,
     timeline: Timeline,
     /// How often it was started before.
@@ -71,7 +76,16 @@ impl Core {
             logged_bytes: 0,
         });
         let (cluster, timeline) = (ClusterId::from_bytes([1; 16]), Timeline::from_bytes([2; 16]));
-        Self { now_ms: 1_700_000_000_000, cluster, timeline, starts: 0, shards: shards.collect(), resolvers }
+        Self {
+            now_ms: 1_700_000_000_000,
+            edges: Authority::operator(),
+            renews: true,
+            cluster,
+            timeline,
+            starts: 0,
+            shards: shards.collect(),
+            resolvers,
+        }
     }
 
     /// Applies a step of the catalog on every shard.
@@ -192,8 +206,8 @@ impl Core {
             (loaded.expect("simulated storage works").0, changes)
         };
         let documents = changes.into_iter().map(load).collect();
-        let judged = judge_documents_within(&*shard.rows, &context, push, &Authority::operator(), documents)
-            .expect("the resolver runs");
+        let judged =
+            judge_documents_within(&*shard.rows, &context, push, &self.edges, documents).expect("the resolver runs");
         let evaluated = match evaluate_push(&context, known.as_ref(), push, end, vec![refused, judged]) {
             Err(0) => return Ok(completed(&*shard.rows, Pushed::EpochEnded { published: None })),
             evaluated => evaluated?,
@@ -322,7 +336,7 @@ impl Core {
             now_ms: self.now_ms,
             resolvers: Arc::clone(&self.resolvers),
             health: Arc::default(),
-            renewal: RENEWAL,
+            renewal: if self.renews { RENEWAL } else { RenewalRule { history_bytes: usize::MAX, ..RENEWAL } },
             has_current_links: true,
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use skerry_channel::envelope::Wholeness;
 use skerry_channel::message::{Document, Pull, Push, Pushed};
+use skerry_channel::refused::RefusedWork;
 use skerry_channel::subscription::Subscription;
 use skerry_edge::replica::{Installed, Options, Replica, Resolvers};
 use skerry_edge::{Find, Query};
@@ -274,6 +275,27 @@ impl Edge {
     pub fn stranded(&mut self) -> Vec<String> {
         let stranded = self.replica().stranded(None, usize::MAX).expect("simulated storage works");
         stranded.into_iter().map(|work| work.refusal.detail).collect()
+    }
+
+    /// Retries the stranded changes in their order. Those that cannot be retried stay.
+    pub fn retry_all(&mut self) {
+        for work in self.replica().stranded(None, usize::MAX).expect("simulated storage works") {
+            self.clock.pass(1);
+            if let Err(error) = self.replica().retry_stranded(work.id) {
+                error.refusal().expect("simulated storage works");
+            }
+            self.commit();
+        }
+    }
+
+    /// The stranded work that this edge has not offered to the core yet, in its order.
+    pub fn offers(&mut self) -> Vec<RefusedWork> {
+        let mut all = Vec::new();
+        while let Some(report) = self.replica().next_offers(usize::MAX).expect("simulated storage works") {
+            self.commit();
+            all.extend(report.offers.into_iter().map(|(_, work)| work));
+        }
+        all
     }
 
     fn upkeep(&mut self) {

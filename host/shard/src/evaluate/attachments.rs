@@ -14,10 +14,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use skerry_channel::authority::{Authority, RuleUse, Scope, Signature};
-use skerry_channel::refused::RefusedWrite;
+use skerry_channel::refused::{Edit, RefusedWrite};
 use skerry_model::attachment::Attachment;
 use skerry_model::document::View;
-use skerry_model::engine::json::OwnChanges;
+use skerry_model::engine::json::{OwnChanges, spliced};
 use skerry_model::engine::{self, MergeDocument, Write};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::ConflictReport;
@@ -358,9 +358,21 @@ pub fn check_applied_files(
     AppliedWrite { listed, refused, result, known }: AppliedWrite<'_>,
 ) -> Result<(), Problem> {
     let Some(rights) = &listed.writer_rights else { return Ok(()) };
-    let of_work = BTreeSet::from_iter(Attachment::named_in(refused.edit.json()));
-    let known = BTreeSet::from_iter(known.into_iter().flat_map(names_in));
-    let added = &(&BTreeSet::from_iter(Attachment::named_in_write(result)) & &of_work) - &known;
+    let present = known[0].map(View::object).transpose()?;
+    let named = match (result, &present) {
+        // Each splice may have only a part of a name.
+        (Write::Operation(operation), Some(present))
+            if let Ok(typed) = spliced(operation, &collection.text, present) =>
+        {
+            Attachment::named_in_value(&typed.into()).into_iter().collect()
+        }
+        _ if matches!(refused.edit, Edit::Operation(..)) => Attachment::named_in_write(result).into_iter().collect(),
+        _ => {
+            let of_work = BTreeSet::from_iter(Attachment::named_in(refused.edit.json()));
+            &BTreeSet::from_iter(Attachment::named_in_write(result)) & &of_work
+        }
+    };
+    let added = &named - &BTreeSet::from_iter(known.into_iter().flat_map(names_in));
     if added.is_empty() {
         return Ok(());
     }

@@ -1,10 +1,8 @@
 //! Finds the version that a writer saw before its write. The request names it in `?base=`, by its ETag.
 
-use std::borrow::Cow;
-
 use skerry_model::document::View;
-use skerry_model::engine::rebase::{self, LateMerge, LateWrite};
-use skerry_model::engine::{Version, Write};
+use skerry_model::engine::rebase::{LateWrite, Mode, Present, Rebased, rebase};
+use skerry_model::engine::{MergeDocument, Version, Write};
 use skerry_model::policy::EngineKind;
 use skerry_model::problem::{NO_BASE, Problem, ProblemKind};
 use skerry_model::request::ETag;
@@ -26,27 +24,25 @@ pub(super) struct PastVersion {
     pub(super) plugin: Option<PluginDigest>,
 }
 
-/// A write, with the version that its writer saw.
-pub(super) struct Based<'a> {
-    pub(super) write: Cow<'a, Write>,
-    pub(super) base: Option<PastVersion>,
-    /// What the translation of the write has left to record.
-    pub(super) late: LateMerge,
-    /// Whether the write was checked against the schema and the rule before it was translated.
-    pub(super) is_checked: bool,
+/// How a write relates to the present version.
+pub(super) enum Based {
+    Present,
+    Past(PastVersion),
+    /// Its base belongs to an earlier epoch. It was checked against the schema and the rule before it was rebased.
+    Rebased(Option<Rebased>),
 }
 
-/// Finds the version that an ETag names. If it belongs to an earlier epoch of the document, also translates the write.
+/// Finds the version that an ETag names. If it belongs to an earlier epoch of the document, also rebases the write.
 ///
 /// # Errors
 /// A problem of kind `unknown-base` if the document has no such version, or of kind `refused` if the collection does
 /// not merge.
-pub(super) fn find<'a>(
+pub(super) fn find(
     rows: &dyn OrderedStore,
     rights @ WriteRights { context, collection, .. }: WriteRights<'_>,
     working: &WorkingDocument,
-    (write, named): (&'a Write, &ETag),
-) -> Result<Based<'a>, Problem> {
+    (write, named): (&Write, &ETag),
+) -> Result<Based, Problem> {
     let engine = match context.catalog.engine(&collection.policy) {
         EngineKind::Json => context.engine(collection)?,
         EngineKind::State | EngineKind::Strict => None,
@@ -74,12 +70,7 @@ pub(super) fn find<'a>(
         plugin: found.version.plugin,
     };
     if found.version.epoch == working.epoch() {
-        return Ok(Based {
-            write: Cow::Borrowed(write),
-            base: Some(past),
-            late: LateMerge::default(),
-            is_checked: false,
-        });
+        return Ok(Based::Past(past));
     }
     if let Write::Settle(_) = write {
         return Err(unknown());
@@ -95,14 +86,16 @@ pub(super) fn find<'a>(
     }
     let resolver = context.resolver(&collection.policy)?;
     let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(working.key().as_str());
-    let present = working.view.as_ref().map(View::object).transpose()?;
-    let (merged, late) = late.merge(present.as_ref(), &*engine, chooser)?;
-    Ok(Based {
-        write: Cow::Owned(rebase::decided(&merged)?.map_or(Write::Delete, Write::Put)),
-        base: None,
-        late,
-        is_checked: true,
-    })
+    let content = working.view.as_ref().map(View::object).transpose()?;
+    let present = Present {
+        content: content.as_ref(),
+        deleted: None,
+        history: working.document().and_then(MergeDocument::json),
+        engine: &*engine,
+        chooser,
+        text: &collection.text,
+    };
+    Ok(Based::Rebased(rebase(&late, &present, Mode::Automatic)?))
 }
 
 /// An ETag consists of the timeline, the version and the plugin.

@@ -1,7 +1,6 @@
 //! Evaluates clients' writes to one document, one after another. Each write makes its own version, and all versions go
 //! into one record.
 
-use std::borrow::Cow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -9,7 +8,6 @@ use serde_json::{Map, Value};
 use skerry_channel::authority::Authority;
 use skerry_model::document::{self, View};
 use skerry_model::engine::json::OwnChanges;
-use skerry_model::engine::rebase::LateMerge;
 use skerry_model::engine::{self, AssessedView, Basis, Delta, Settling, Version, Write, WriteContext};
 use skerry_model::policy::{Chooser, ConflictCount, Resolver};
 use skerry_model::problem::{Problem, ProblemKind};
@@ -158,13 +156,11 @@ pub(super) fn evaluate(
     }
     let based = match &request.base {
         Some(named) => base::find(rows, rights, working, (&request.write, named))?,
-        None => {
-            Based { write: Cow::Borrowed(&request.write), base: None, late: LateMerge::default(), is_checked: false }
-        }
+        None => Based::Present,
     };
     let existed = working.exists;
     let changed = match collection.policy.merges() {
-        true => merge(rows, rights, working, based)?,
+        true => merge(rows, rights, working, &request.write, &based)?,
         false => strict(rows, rights, working, &request.write)?,
     };
     let change = match (existed, working.exists) {
@@ -242,10 +238,16 @@ fn merge(
     rows: &dyn OrderedStore,
     rights: WriteRights<'_>,
     working: &mut WorkingDocument,
-    Based { write, base, mut late, is_checked }: Based<'_>,
+    write: &Write,
+    based: &Based,
 ) -> Result<bool, Problem> {
     let WriteRights { context, collection, .. } = rights;
-    let (write, base) = (&*write, base.as_ref());
+    let (base, rebased) = match based {
+        Based::Present => (None, None),
+        Based::Past(base) => (Some(base), None),
+        Based::Rebased(Some(rebased)) => (None, Some(rebased)),
+        Based::Rebased(None) => return Ok(false),
+    };
     let resolver = context.resolver(&collection.policy)?;
     let seen = match base {
         Some(PastVersion { view, .. }) => view.as_ref().map(View::object).transpose()?,
@@ -253,11 +255,9 @@ fn merge(
     };
     let has_fallback = base.map_or_else(|| working.has_fallback(), |base| base.has_fallback);
     let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(working.key.as_str());
-    let mut losers = std::mem::take(&mut late.losers);
     let decided_by = base.map_or_else(|| working.decided_by(), |base| base.plugin);
-    let basis = Basis::new(chooser, !has_fallback).decided_by(decided_by).after(&late);
+    let basis = Basis::new(chooser, !has_fallback).decided_by(decided_by);
     let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
-    engine::rebase::add_hidden_candidates(&mut losers, &**merge, chooser)?;
     let circumstances = WriteContext {
         author: &context.core_in(collection),
         time_ms: context.time_ms(),
@@ -270,12 +270,14 @@ fn merge(
     let is_concurrent = base.is_some() || is_of_client;
     let before = (is_concurrent || rights.checks.scope.is_by_content()).then(|| merge.version());
     // If this fails, the write is refused. That does not count as a failure of the plugin on this document.
-    let Some(delta) = merge.apply_seen(write, &circumstances, basis)? else { return Ok(false) };
-    let listed = match merge.as_json() {
-        Some(json) => json.list_losers(delta, losers, &WriteContext { time_ms: 0, ..circumstances }, basis),
-        None => Ok(delta),
+    let written = match rebased.zip(merge.as_json()) {
+        Some((rebased, json)) => {
+            json.apply_rebased(rebased, &circumstances, basis, 0).inspect_err(|_| working.merge = None)
+        }
+        None => merge.apply_seen(write, &circumstances, basis),
     };
-    let mut deltas = vec![listed.inspect_err(|_| working.merge = None)?];
+    let Some(delta) = written? else { return Ok(false) };
+    let mut deltas = vec![delta];
     if let Some(before) = before.as_ref().filter(|_| is_concurrent) {
         repair(context, collection, working, resolver.as_ref(), before, &mut deltas);
     }
@@ -285,7 +287,7 @@ fn merge(
         let unproven = rights.check_files(naming, new.view.as_ref(), new.conflicts.open())?;
         let next = NextVersion { rights, working, new: &new };
         let view = new.view.as_ref();
-        if is_checked {
+        if rebased.is_some() {
             rights.judge_translated(working, view)?;
         } else if is_concurrent {
             next.check_merged(&[&deltas[0]], if is_of_client { Chooser::Json } else { Chooser::Lww })?;

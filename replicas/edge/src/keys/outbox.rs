@@ -63,7 +63,8 @@ pub(crate) struct OutboxEntry {
     /// The change frame: the bytes that are sent, and that the chain covers.
     pub(crate) change: Bytes,
     pub(crate) operation: Operation,
-    /// The whole document that the writer saw, if the operation lacks it and a resolver of whole documents may need it.
+    /// The whole document that the writer saw, if the operation lacks it. It is saved if a resolver of whole documents may need it, or
+    /// before the history is lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) seen: Option<View>,
     /// Whether the published state contains the change already.
@@ -92,7 +93,8 @@ pub(crate) struct OutboxEntry {
     /// The change that a restore had lost, if this is its retry. Another restore may bring it back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) retry_of: Option<Original>,
-    /// Whether the operation is a PUT that stands for splices of texts, whose positions belong to an ended epoch.
+    /// Whether the operation is a PUT that stands for splices of texts, whose positions belong to an ended epoch. Only releases
+    /// up to 0.4.0 have stored splices like that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) spliced: bool,
     #[serde(default, skip_serializing_if = "Ties::is_empty")]

@@ -887,6 +887,7 @@ impl Replica {
             }
             self.note_guessed_view(place);
         }
+        self.save_bases_of_splices(place)?;
         self.forget_published(place, &mut stored);
         self.live.forget(place);
         let known = self.known.clone();

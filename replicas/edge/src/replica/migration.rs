@@ -14,7 +14,7 @@ use skerry_model::problem::ProblemKind;
 use skerry_store::{Limit, value};
 
 use super::document::object;
-use super::rebase::restate::named_view;
+use super::rebase::content::named_view;
 use super::stranded::refusal;
 use super::{Error, Replica, stored_value};
 use crate::keys::identity::Identity;

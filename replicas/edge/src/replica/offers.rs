@@ -217,7 +217,7 @@ fn refused_write(at: Address, entry: &OutboxEntry) -> Option<RefusedWrite> {
         Operation::Put { document, seen } => (seen.map(Base::Whole), Edit::Put(document)),
         Operation::Patch { patch, seen } => (whole.or(seen.map(Base::Named)), Edit::Patch(patch)),
         Operation::Delete => (whole, Edit::Delete),
-        Operation::Operate { operation, texts } => (None, Edit::Operation(operation, texts)),
+        Operation::Operate { operation, texts } => (whole, Edit::Operation(operation, texts)),
         Operation::Settle { .. } | Operation::Nothing => return None,
     };
     Some(RefusedWrite { at, base: base.unwrap_or(Base::None), edit, is_create_only: entry.create_only })

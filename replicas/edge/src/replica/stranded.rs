@@ -330,6 +330,7 @@ impl Replica {
     /// Strands all unsent changes of some documents.
     pub(super) fn strand_unsent(&mut self, of: impl Fn(&DocumentId) -> bool, reason: &Refusal) -> Result<(), Error> {
         for place in self.outbox.documents(&self.table, of)? {
+            self.save_bases_of_splices(&place)?;
             for pending in self.outbox.of(&place).into_iter().filter(|pending| pending.phase == PendingPhase::Waiting) {
                 self.strand(pending.slot, self.outbox.entry(&self.table, pending.slot)?, reason.clone())?;
             }

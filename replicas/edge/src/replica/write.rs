@@ -29,7 +29,7 @@ use super::base::PastVersion;
 use super::document::{EvaluatedView, object};
 use super::known::policy_text;
 use super::read::document_not_found;
-use super::rebase::restate::{named_view, whole_seen};
+use super::rebase::content::{named_view, whole_seen};
 use super::shown::Shown;
 use super::stored::StoredDocument;
 use super::{Answer, Error, PendingPhase, Replica, RequestError};
@@ -302,19 +302,18 @@ impl Replica {
             }
             _ => Ok((shown.and_then(|shown| shown.view.clone()), outcome.viewed.view.clone())),
         })?;
-        let (operation, spliced) = match (operation, &outcome.viewed.view) {
+        let seen = match &operation {
             // The change will be reapplied, and positions in texts may have changed by then.
-            (Operation::Operate { .. }, Some(document)) if epoch != present && !target.engine.delta_is_everything() => {
-                (Operation::Put { document: document.clone(), seen: shown.and_then(|shown| shown.view.clone()) }, true)
+            Operation::Operate { .. } if epoch != present && !target.engine.delta_is_everything() => {
+                branch.as_ref().map_or(before, |(seen, _)| seen.as_ref()).cloned()
             }
-            (operation, _) => (operation, false),
+            _ => seen,
         };
         let recreates = self.recreates(&target.place, stored.head.as_ref(), shown)?;
         let entry = OutboxEntry {
             seen,
             recreates,
             create_only,
-            spliced,
             ..OutboxEntry::new(self.identity.incarnation, change, operation)
         };
         let version = document.version();

@@ -83,6 +83,7 @@ mod merge;
 mod original;
 mod provenance;
 mod questions;
+mod rebased;
 mod reliance;
 mod renew;
 mod repair;
@@ -95,6 +96,7 @@ mod splice;
 pub mod sync;
 mod table;
 mod text;
+mod times;
 mod transitions;
 mod tree;
 mod walk;
@@ -117,6 +119,7 @@ use self::choose::Detail;
 #[doc(hidden)]
 pub use self::files::OwnChanges;
 use self::graph::GraphCache;
+pub(crate) use self::items::new_indices;
 pub use self::late::is_other_copy;
 use self::limits::{CORRECTION_BYTES, HISTORY_OPERATIONS_MAX, INFLATION_MAX, MEASURE_EVERY_BYTES};
 use self::marks::ChangeMark;
@@ -127,9 +130,14 @@ pub(super) use self::reliance::Deciders;
 #[doc(hidden)]
 pub use self::reliance::Reliance;
 pub use self::replay::three_way::merged;
+pub(crate) use self::replay::three_way::{into_fields, lookup, set};
 pub use self::runs::{ChangeRun, change_runs};
 use self::shape::Shape;
+#[doc(hidden)]
+pub use self::splice::spliced;
 pub use self::splice::{merged_by_character, splices_between, texts};
+pub(crate) use self::table::same;
+pub(crate) use self::times::{LastWrite, LastWrites};
 #[doc(hidden)]
 pub use self::transitions::{Transition, has_claims};
 use self::walk::Reader;

@@ -280,6 +280,8 @@ pub struct Basis<'a> {
     late: Option<&'a rebase::LateMerge>,
     /// The paths of the questions that the write answers.
     answers: &'a [String],
+    /// Whether the write makes a change even if the view stays the same.
+    is_needed: bool,
 }
 
 impl<'a> Basis<'a> {
@@ -300,7 +302,15 @@ impl<'a> Basis<'a> {
     /// Like [`Self::new`], for a replica that cannot run the collection's resolver. It may still show a decision of the core.
     #[must_use]
     pub fn without_resolver(is_decided: bool) -> Self {
-        Self { chooser: None, is_decided, has_legacy_core: false, decided_by: None, late: None, answers: &[] }
+        Self {
+            chooser: None,
+            is_decided,
+            has_legacy_core: false,
+            decided_by: None,
+            late: None,
+            answers: &[],
+            is_needed: false,
+        }
     }
 
     /// Names the version of the resolver that has computed the view which the writer saw.

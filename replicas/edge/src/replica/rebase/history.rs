@@ -7,9 +7,9 @@ use skerry_channel::message::Collection;
 use skerry_model::document::View;
 use skerry_model::engine::{Engine, MergeDocument};
 use skerry_model::problem::ProblemKind;
-use skerry_model::{DocumentKey, ShardId, VersionId};
+use skerry_model::{ShardId, VersionId};
 
-use super::restate::needs_whole_document;
+use super::bases::Loss;
 use super::strategy::left_selection;
 use crate::keys::DocumentId;
 use crate::keys::head::Head;
@@ -109,59 +109,8 @@ impl Replica {
         {
             mark_replaced(&mut changes);
         }
-        self.restate(collection, &place.key, old, view, &mut changes)?;
-        for ((pending, entry), (_, before)) in changes.iter().zip(&stored) {
-            if pending.phase == PendingPhase::Waiting && entry != before {
-                self.put_waiting(place, pending.slot, entry);
-            }
-        }
-        Ok(())
-    }
-
-    /// Restates the operations of the pending changes to the old `document`. `next` is the view in the next epoch.
-    /// Edits of texts become PUTs, because their positions would mean nothing there. A patch inside a removed object
-    /// becomes a PUT too, so that the whole object comes back. If others have changed the document, a delete has no effect,
-    /// because it must not remove changes that its writer has not seen.
-    fn restate(
-        &self,
-        collection: &Collection,
-        key: &DocumentKey,
-        mut document: Box<dyn MergeDocument>,
-        next: Option<&View>,
-        changes: &mut [(PendingChange, OutboxEntry)],
-    ) -> Result<(), Error> {
-        let is_json = document.as_json().is_some();
-        let is_restated = |entry: &OutboxEntry, next: Option<&View>| match entry.operation {
-            Operation::Operate { .. } => is_json,
-            Operation::Delete => true,
-            _ => needs_whole_document(&entry.operation, next),
-        };
-        if !changes.iter().any(|(_, entry)| is_restated(entry, next)) {
-            return Ok(());
-        }
-        // The view after the last patch that became a PUT. Later patches to the same objects stay patches.
-        let mut brought_back = None;
-        for (_, entry) in changes {
-            let is_restated =
-                is_restated(entry, next) && (brought_back.is_none() || is_restated(entry, brought_back.as_ref()));
-            let view = |document: &dyn MergeDocument| self.outcome(collection, key, document).ok()?.viewed.view;
-            let seen = if is_restated { view(document.as_ref()) } else { None };
-            // The document may have the edit already, if a restored core has lost it. Then it cannot be told from the
-            // document what the writer saw.
-            let is_new = document.merge(&entry.change()?.delta).unwrap_or(false);
-            entry.operation = match entry.operation {
-                Operation::Delete if seen.as_ref() != next => Operation::Nothing,
-                Operation::Operate { .. } | Operation::Patch { .. } if is_new && is_restated => {
-                    let Some(document) = view(document.as_ref()) else { continue };
-                    entry.spliced = matches!(entry.operation, Operation::Operate { .. });
-                    if !entry.spliced {
-                        brought_back = Some(document.clone());
-                    }
-                    Operation::Put { document, seen }
-                }
-                _ => continue,
-            };
-        }
+        self.save_bases(collection, &place.key, old, Loss::Epoch(view), &mut changes)?;
+        self.put_changed(place, &changes, &stored);
         Ok(())
     }
 }

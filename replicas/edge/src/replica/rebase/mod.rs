@@ -26,11 +26,12 @@
 //! document belong to a document that the core never had. The core refuses them, because they build on a change that it
 //! lacks. So the edge must not merge them by content either ([`OutboxEntry::lost_creation`]).
 
+mod bases;
 pub(super) mod classify;
+pub(super) mod content;
 mod fork;
 mod history;
 mod moving;
-pub(super) mod restate;
 mod retry;
 mod strategy;
 mod timeline;
@@ -66,11 +67,16 @@ impl Replica {
     /// Stores the fates of waiting changes. Returns the documents whose views must be computed again.
     pub(super) fn settle(&mut self, changes: Vec<Classified>) -> Result<BTreeSet<DocumentId>, Error> {
         let mut outdated = BTreeSet::new();
+        let mut with_bases = BTreeSet::new();
         for (slot, mut entry, Change { collection, key, epoch, .. }, fate) in changes {
             let place = DocumentId { collection, key };
-            if outdated.contains(&place) {
-                // Stranding an earlier change may have marked this one.
-                entry.lost_creation = self.outbox.entry(&self.table, slot)?.lost_creation;
+            if matches!(fate, Fate::Refused(_)) && with_bases.insert(place.clone()) {
+                self.save_bases_of_splices(&place)?;
+            }
+            if outdated.contains(&place) || with_bases.contains(&place) {
+                // Stranding this change or an earlier one may have completed the entry.
+                let OutboxEntry { lost_creation, operation, seen, .. } = self.outbox.entry(&self.table, slot)?;
+                entry = OutboxEntry { lost_creation, operation, seen, ..entry };
             }
             match fate {
                 _ if entry.is_placeholder() => self.outbox.remove(&mut self.table, &place, slot),

@@ -7,12 +7,13 @@ use skerry_channel::message::{Collection, Refusal};
 use skerry_channel::reissue::with_originals;
 use skerry_model::Epoch;
 use skerry_model::document::View;
+use skerry_model::engine::rebase::Mode;
 use skerry_model::engine::state::Renumbering;
 use skerry_model::engine::{Delta, MergeDocument, Repeated, Version, WriteContext};
 use skerry_model::problem::{Problem, ProblemKind};
 
 use super::classify::LocalChange;
-use super::restate::{Overlap, Restated, apply_operation, may_have_seen};
+use super::content::{Reapplied, apply_operation, may_have_seen};
 use crate::keys::DocumentId;
 use crate::keys::outbox::{Operation, OutboxEntry};
 use crate::replica::document::EvaluatedView;
@@ -26,7 +27,7 @@ enum Strategy {
     AtBase(Version, EvaluatedView),
     /// Gives an operation of the state engine a new number, and keeps its effect.
     Renumber,
-    /// Merges the operation with the present content, in a three-way merge (`restate.rs`).
+    /// Merges the operation with the present content, in a three-way merge (`content.rs`).
     ByContent,
 }
 
@@ -97,9 +98,9 @@ impl Replica {
             let detail = format!("It cannot be written here, since {reason}.");
             return Ok(ReapplyResult::Stranded(refusal(ProblemKind::NotWritableHere.name(), &detail)));
         }
-        let (earlier, overlap, time_ms, original) = match on {
-            ReapplyOn::Present => (None, Overlap::Overwritten, self.now_ms(), None),
-            ReapplyOn::Seen(earlier) => (Some(earlier), Overlap::Decided, local.change.time_ms, Some(local.original())),
+        let (earlier, mode, time_ms, original) = match on {
+            ReapplyOn::Present => (None, Mode::Retry, self.now_ms(), None),
+            ReapplyOn::Seen(earlier) => (Some(earlier), Mode::Automatic, local.change.time_ms, Some(local.original())),
         };
         let document = match earlier.as_ref().and_then(|earlier| earlier.document.as_ref()) {
             Some(document) => document.scratch(),
@@ -128,17 +129,17 @@ impl Replica {
         // A change that is repeated on the version that its writer saw does not know of a later delete.
         let is_by_content = matches!(repeated, Ok(Repeated::Impossible));
         let is_edit = matches!(entry.operation, Operation::Patch { seen: Some(_), .. });
-        if is_by_content && is_edit && overlap == Overlap::Decided && head.is_none() && !target.exists {
+        if is_by_content && is_edit && mode == Mode::Automatic && head.is_none() && !target.exists {
             let detail = "the core does not have the document, and the patch alone would create only a part of it: retry \
                           when the document is back";
             return Ok(ReapplyResult::Stranded(refusal(ProblemKind::DocumentNotFound.name(), detail)));
         }
         let recreates = entry.recreates || (is_by_content && head.is_some_and(|head| head.view.is_none()));
         let result = repeated.and_then(|repeated| {
-            let Restated { operation, seen, delta } = match repeated {
-                Repeated::Made(delta) => Restated::unchanged(entry, Some(delta)),
-                Repeated::Moot => Restated::unchanged(entry, None),
-                Repeated::Impossible => present.apply(target.document.as_mut(), entry, overlap, &context)?,
+            let Reapplied { operation, seen, delta } = match repeated {
+                Repeated::Made(delta) => Reapplied::unchanged(entry, Some(delta)),
+                Repeated::Moot => Reapplied::unchanged(entry, None),
+                Repeated::Impossible => present.apply(target.document.as_mut(), entry, mode, &context)?,
             };
             let Some(delta) = delta else { return Ok(ReapplyResult::Moot) };
             let (create_only, retry_of) = (entry.create_only, entry.retry_of.clone());
@@ -269,7 +270,7 @@ impl Replica {
         let (author, time_ms) = (self.author_in(place.collection, incarnation), entry.change()?.time_ms);
         let context = WriteContext { author: &author, time_ms, number: None, base: None, seen: None };
         let present = self.present(collection, &place.key, engine.as_ref(), scratch.as_ref());
-        let made = present.apply(scratch.as_mut(), entry, Overlap::Decided, &context);
+        let made = present.apply(scratch.as_mut(), entry, Mode::Automatic, &context);
         let is_made = made.is_ok_and(|made| made.delta.is_some());
         if is_made {
             *document = scratch;

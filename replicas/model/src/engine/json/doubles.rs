@@ -122,8 +122,7 @@ impl JsonDocument {
                 merge.at(&mut Vec::new(), [&base, &new.1.value, &old.1.value].map(Some)).map(Option::unwrap_or_default)
             };
             let (wanted, value) = (merged(true)?, merged(false)?);
-            let loser =
-                (value != wanted).then(|| Loser { candidate: Candidate { value, ..new.1.clone() }, lines: None });
+            let loser = (value != wanted).then(|| Loser::whole(Candidate { value, ..new.1.clone() }));
             writes.push(at(&new.0, Action::Edit { seen: new.1.value, wanted }));
             writes.extend(loser.map(|loser| at(&new.0, Action::List(loser))));
             removals.push(at(&old.0, Action::Remove));

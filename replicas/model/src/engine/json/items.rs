@@ -147,7 +147,7 @@ pub(super) fn item_edits(seen: &[Value], wanted: &[Value], is_foreign: &dyn Fn(&
 }
 
 /// The new index of each old item that is still in the list.
-pub(super) fn new_indices(seen: &[Value], wanted: &[Value]) -> BTreeMap<usize, usize> {
+pub(crate) fn new_indices(seen: &[Value], wanted: &[Value]) -> BTreeMap<usize, usize> {
     let (partners, staying) = Lists::new(seen, wanted, &|_| false).pairs();
     partners.into_iter().enumerate().filter_map(|(new, old)| Some((old?, new))).chain(staying).collect()
 }

@@ -99,6 +99,8 @@ pub(super) const TEXT_BYTE_STEPS: usize = 8;
 /// Memory for the index of a document with concurrent changes, in bytes. It takes about 400 for each field that was ever
 /// written, and 800 for each item.
 pub(super) const GRAPH_BYTES_MAX: usize = 1 << 30;
+/// Memory for an index that is built only to find when the values were written, in bytes. Beyond that, a late write counts as the later one.
+pub(super) const TIMES_GRAPH_BYTES_MAX: usize = 64 << 20;
 /// Total length of all candidates of one document as JSON, and of the paths of their conflicts, in bytes.
 pub(super) const CANDIDATE_BYTES_MAX: usize = HISTORY_BYTES_MAX;
 /// Steps of all replays for one view. With more, the built-in order decides.

@@ -54,6 +54,9 @@ pub(crate) struct Loser {
     pub(crate) candidate: Candidate,
     /// In a text, the candidate has only some lines.
     pub(crate) lines: Option<ContestedLines>,
+    /// Whether it is the value of the late write that lists it. Then the next write of that author to the field ends it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_own: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -65,6 +68,10 @@ pub(crate) struct ContestedLines {
 pub(crate) type LoserId = ByteArray<32>;
 
 impl Loser {
+    pub(crate) const fn whole(candidate: Candidate) -> Self {
+        Self { candidate, lines: None, is_own: false }
+    }
+
     pub(crate) fn id(&self) -> LoserId {
         let mut hasher = blake3::Hasher::new();
         hash_field(&mut hasher, self.candidate.value.to_string().as_bytes());

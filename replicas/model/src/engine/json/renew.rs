@@ -31,6 +31,7 @@ use super::replay::annotate::{Edit, Extras};
 use super::replay::annotation::{Annotation, WriteKind};
 use super::replay::three_way::before_decision;
 use super::sites::ConflictSite;
+use super::times::RecordedTimes;
 use super::tree::Merger;
 use super::write::{Action, Draft, Guide, PathWrite, Task};
 use super::{CHANGE_OVERHEAD_BYTES, JsonDocument, marks, table};
@@ -47,6 +48,13 @@ struct OpenValue<'a> {
     operation: &'a ObjId,
     author: Author,
     time_ms: i64,
+}
+
+/// What the first change of an epoch keeps beside the content.
+struct EpochStart {
+    /// The time of a re-creation, by which an edge can tell whether its unsent edits belong to the deleted document.
+    recreated_ms: Option<i64>,
+    times: RecordedTimes,
 }
 
 impl JsonDocument {
@@ -174,14 +182,14 @@ impl JsonDocument {
 
     pub(super) fn rewritten(&self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Option<Self>, Error> {
         self.read(None, chooser.into(), |walked, merger| {
-            let (mut next, recreated_ms) = (self.unwritten()?, self.recreated_ms());
+            let mut next = self.unwritten()?;
+            let start = EpochStart { recreated_ms: self.recreated_ms(), times: self.last_writes(chooser).record() };
             let is_complete = match merger {
-                Some(merger) => next.copy_tree(merger, &walked.places, recreated_ms, context)?,
+                Some(merger) => next.copy_tree(merger, &walked.places, &start, context)?,
                 None => {
                     let content =
                         Source { document: &*self.document, shown: &BTreeSet::new() }.parts(&ROOT, ObjType::Map, 0);
-                    next.first_change(recreated_ms, context, |draft| copy(&mut draft.copier(), &ROOT, &content))?
-                        .is_some()
+                    next.first_change(&start, context, |draft| copy(&mut draft.copier(), &ROOT, &content))?.is_some()
                 }
             };
             Ok(is_complete.then_some(next))
@@ -193,7 +201,7 @@ impl JsonDocument {
         &mut self,
         merger: &Merger<'_>,
         sites: &[ConflictSite],
-        recreated_ms: Option<i64>,
+        start: &EpochStart,
         context: &WriteContext<'_>,
     ) -> Result<bool, Error> {
         let mut contested: Vec<_> = sites.iter().filter(|site| site.candidates.len() > 1).collect();
@@ -207,24 +215,23 @@ impl JsonDocument {
         if are_too_many(&contested) || contested.iter().any(|site| site.candidates.len() >= CANDIDATES_MAX) {
             return Ok(false);
         }
-        let whole = |candidate| Loser { candidate, lines: None };
         let (mut lines, mut losers) = (Vec::new(), Vec::new());
         for site in sites {
             let listed = |loser| PathWrite { path: document::steps(&site.path), action: Action::List(loser) };
             match site.text() {
                 Some(text) => lines.extend(text.losers.iter().cloned().map(listed)),
-                None => losers.extend(site.losers.iter().cloned().map(whole).map(listed)),
+                None => losers.extend(site.losers.iter().cloned().map(Loser::whole).map(listed)),
             }
         }
         let (content, settings) = (merger.parts(&*merger.document()?), self.settings.clone());
-        let first = self.first_change(recreated_ms, context, |draft| {
+        let first = self.first_change(start, context, |draft| {
             copy(&mut draft.copier(), &ROOT, &content)?;
             draft.write(&Task::at_paths(&lines, &settings.text))
         })?;
         if first.is_none() || !(contested.is_empty() || self.copy_conflicts(merger, &contested, context)?) {
             return Ok(false);
         }
-        let lives: Vec<_> = merger.former_lives()?.into_iter().map(|life| (None, whole(life))).collect();
+        let lives: Vec<_> = merger.former_lives()?.into_iter().map(|life| (None, Loser::whole(life))).collect();
         if lines.len() + losers.len() + lives.len() > 0 {
             let provenance = Provenance { losers: lives, ..Provenance::default() };
             self.commit_repair(Extras { provenance, ..Extras::default() }, &losers, None, context)?;
@@ -270,14 +277,14 @@ impl JsonDocument {
         Ok(true)
     }
 
-    /// Keeps the time of a re-creation, so that an edge can tell whether its unsent edits belong to the deleted document.
     fn first_change(
         &mut self,
-        recreated_ms: Option<i64>,
+        start: &EpochStart,
         context: &WriteContext<'_>,
         write: impl FnOnce(&mut Draft<'_, '_>) -> Result<(), AutomergeError>,
     ) -> Result<Option<ChangeHash>, Error> {
-        match recreated_ms {
+        let write = |draft: &mut Draft<'_, '_>| write(draft).and_then(|()| start.times.write(draft.transaction));
+        match start.recreated_ms {
             Some(time_ms) => self.change(None, ChangeMark::Begins, &WriteContext { time_ms, ..*context }, write),
             None => self.change(None, ChangeMark::None, context, write),
         }

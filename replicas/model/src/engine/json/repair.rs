@@ -25,7 +25,7 @@ use super::write::{Action, Guide, PathWrite, Task, edit_text};
 use crate::document;
 use crate::engine::{Author, Basis, Delta, Error, WriteContext};
 use crate::limits::DOCUMENT_BYTES_MAX;
-use crate::policy::{Chooser, Conflict};
+use crate::policy::{Candidate, Chooser, Conflict};
 
 pub(crate) enum Fix {
     Put(ObjId, Prop, Original),
@@ -246,8 +246,19 @@ impl JsonDocument {
         context: &WriteContext<'_>,
         basis: Basis<'_>,
     ) -> Result<Delta, Error> {
+        self.list_as(written, losers, &Loser::whole, context, basis)
+    }
+
+    pub(super) fn list_as(
+        &mut self,
+        written: Delta,
+        losers: Vec<Conflict>,
+        loser: &dyn Fn(Candidate) -> Loser,
+        context: &WriteContext<'_>,
+        basis: Basis<'_>,
+    ) -> Result<Delta, Error> {
         let listed = |Conflict { path, candidates, .. }| {
-            let actions = candidates.into_iter().map(|candidate| Action::List(Loser { candidate, lines: None }));
+            let actions = candidates.into_iter().map(|candidate| Action::List(loser(candidate)));
             actions.map(move |action| PathWrite { path: document::steps(&path), action })
         };
         let (writes, settings): (Vec<_>, _) = (losers.into_iter().flat_map(listed).collect(), self.settings.clone());

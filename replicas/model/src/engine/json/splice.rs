@@ -104,6 +104,15 @@ pub(super) fn read(
     Ok((splices, spliced))
 }
 
+/// A document with the splices of an operation. `text` has the JSON Pointers of the text fields.
+///
+/// # Errors
+/// [`Error::Refused`] when the operation does not fit the document.
+#[doc(hidden)]
+pub fn spliced(operation: &Value, text: &[String], seen: &Map<String, Value>) -> Result<Map<String, Value>, Error> {
+    read(operation, &text.iter().cloned().collect(), Some(seen)).map(|(_, spliced)| spliced)
+}
+
 /// The operation that turns the texts of `seen` into those of `wanted`. `text` has the JSON Pointers of the text fields.
 /// `None` if a field is a text in only one of the documents, or if none differs.
 #[must_use]

@@ -81,7 +81,7 @@ fn whole(number: f64) -> Option<i64> {
 }
 
 /// Whether two values are equal as JSON. 1 and 1.0 are.
-pub(super) fn same(one: &Value, other: &Value) -> bool {
+pub(crate) fn same(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Number(one), Value::Number(other)) => to_number(one) == to_number(other),
         (Value::Array(one), Value::Array(other)) => {

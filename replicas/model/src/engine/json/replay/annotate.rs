@@ -216,7 +216,7 @@ impl JsonDocument {
             self.with_decisions(Annotation { kind: basis.kind(), ..Annotation::default() }, heads, basis)?;
         self.write_repaired(heads, context, basis.into(), kind, |document, Repaired { heads, guide, walked }| {
             // A resolver that drops a late write has decided too, and a rollback must find that.
-            let is_needed = basis.has_questions() || basis.late.is_some();
+            let is_needed = basis.is_needed || basis.has_questions() || basis.late.is_some();
             let extras = Extras { kind: basis.writer(kind), guide, is_needed, ..Extras::default() };
             let Some(walked) = walked.filter(|walked| basis.has_resolver() || !walked.places.is_empty()) else {
                 let extras = Extras { annotation: basis.late.map(|_| decisions), ..extras };

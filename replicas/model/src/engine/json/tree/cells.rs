@@ -7,6 +7,7 @@ use crate::engine::Error;
 use crate::engine::json::graph::registers::{RegisterWrite, Site};
 use crate::engine::json::graph::{Members, overlap};
 use crate::engine::json::marks::ChangeMark;
+use crate::engine::json::provenance::Loser;
 use crate::engine::json::replay::plan::{Lineage, Role};
 use crate::engine::json::walk::Order;
 
@@ -45,8 +46,19 @@ impl<'a> Merger<'a> {
                 && writes.hiders(write).next().is_none()
         };
         let absorbed = writes.front.iter().filter(is_absorbed).map(|write| write.link.change).collect();
-        let losers = own.details().losers.iter().filter(|(_, loser)| loser.lines.is_none());
-        let losers = losers.filter(|(site, _)| self.counts_in(*site, within) && !writes.end_loser(*site));
+        let listed =
+            own.details().losers.iter().filter(|(site, loser)| loser.lines.is_none() && self.counts_in(*site, within));
+        let is_outdated = |site: Site, loser: &Loser| {
+            let replaces = |(later, other): &(Site, Loser)| {
+                other.is_own
+                    && other.candidate.origin == loser.candidate.origin
+                    && later.change != site.change
+                    && graph.saw(later.change, site.change)
+            };
+            loser.is_own && listed.clone().any(replaces)
+        };
+        let losers =
+            listed.clone().filter(|(site, loser)| !writes.end_loser(*site, loser) && !is_outdated(*site, loser));
         let mut losers: Vec<_> = losers.map(|(_, loser)| loser).collect();
         losers.sort_by_cached_key(|loser| (loser.candidate.time, loser.id()));
         losers.dedup();
@@ -70,11 +82,11 @@ impl<'a> Writes<'_, 'a> {
         self.front.iter().any(|later| self.merger.graph.sees(later.site(), site, self.register))
     }
 
-    /// A write that was reapplied after the listing of a loser has not seen that loser.
-    fn end_loser(&self, listing: Site) -> bool {
+    /// A write that was reapplied after the listing of a loser has not seen that loser, unless it is the writer's own.
+    fn end_loser(&self, listing: Site, loser: &Loser) -> bool {
         let graph = self.merger.graph;
         let mut later = self.all.iter().filter(|later| graph.sees(later.site(), listing, self.register));
-        later.any(|later| !graph.changes[later.link.change].predates(&graph.changes[listing.change]))
+        later.any(|later| loser.is_own || !graph.changes[later.link.change].predates(&graph.changes[listing.change]))
     }
 
     /// Other writers' creations of the same first value.

@@ -254,6 +254,7 @@ impl Edits<'_, '_> {
             needs_lines |= result.displaces || result.is_intricate;
             included.push(step.last);
             merged.losers.extend(result.collisions.into_iter().map(|collision| Loser {
+                is_own: false,
                 candidate: merger.candidate(loser, Value::String(collision.lost)),
                 lines: Some(ContestedLines {
                     ancestor: collision.base,

@@ -1,14 +1,12 @@
-//! Merges a write with what others have written since, if the changes of both sides cannot be merged. That is so after a
-//! new epoch or a restore, when the document no longer has the version that the writer saw.
-//!
-//! Only three contents are known: the one that the writer saw, the one that it made, and the present one. So a temporary
-//! document gets the first content, and the two others as concurrent writes. Its view is the result.
+//! The temporary document in which a late write and the writes of others are concurrent. Its view is their merge.
 
 use serde_json::{Map, Value};
 
-use super::json::{Deciders, OpenQuestion};
-use super::{Author, Basis, Engine, Error, MergeDocument, Open, OpenConflicts, Version, Viewed, Write, WriteContext};
 use crate::document::View;
+use crate::engine::json::{Deciders, OpenQuestion};
+use crate::engine::{
+    Author, Basis, Engine, Error, MergeDocument, Open, OpenConflicts, Version, Viewed, Write, WriteContext,
+};
 use crate::ids::{Origin, Writer};
 use crate::policy::{Chooser, Conflict};
 
@@ -32,8 +30,15 @@ pub struct LateMerge {
     /// The values that have lost without a resolver's decision.
     pub losers: Vec<Conflict>,
     /// The resolver, if it has decided, and those on whose decisions the write was built.
-    pub(super) deciders: Deciders,
-    pub(super) questions: Vec<OpenQuestion>,
+    pub(in crate::engine) deciders: Deciders,
+    pub(in crate::engine) questions: Vec<OpenQuestion>,
+}
+
+/// A write of others in the temporary document.
+pub(super) struct OtherWrite {
+    pub(super) write: Write,
+    pub(super) writer: Writer,
+    pub(super) time_ms: i64,
 }
 
 impl LateMerge {
@@ -91,6 +96,18 @@ impl LateWrite<'_> {
         engine: &dyn Engine,
         chooser: Chooser<'_>,
     ) -> Result<(Viewed, LateMerge), Error> {
+        let content = present.or(Some(self.seen).filter(|_| !matches!(chooser, Chooser::Document(..))));
+        self.merge_after(&[self.just_before(content)], content, engine, chooser)
+    }
+
+    /// Merges this write with those of `others`, which have left the `present` content.
+    pub(super) fn merge_after(
+        &self,
+        others: &[OtherWrite],
+        present: Option<&Map<String, Value>>,
+        engine: &dyn Engine,
+        chooser: Chooser<'_>,
+    ) -> Result<(Viewed, LateMerge), Error> {
         let losers = |conflicts: Vec<Open>| {
             let undecided =
                 conflicts.into_iter().filter(|open| !open.by_plugin).map(|Open { mut conflict, shown, .. }| {
@@ -100,7 +117,7 @@ impl LateWrite<'_> {
             undecided.filter(|conflict| !conflict.candidates.is_empty()).collect()
         };
         if let Chooser::Document(..) = chooser {
-            let document = self.beside(&present.cloned().map_or(Write::Delete, Write::Put), engine, chooser)?;
+            let document = self.beside(others, engine, chooser)?;
             let questions = document.json().map(|json| json.open_questions(chooser)).transpose()?.unwrap_or_default();
             let mut open = if present.is_some() { document.open(chooser)?.conflicts } else { Vec::new() };
             open.retain(|open| questions.iter().all(|question| question.conflict.path != open.conflict.path));
@@ -109,12 +126,11 @@ impl LateWrite<'_> {
                 LateMerge { losers: losers(open), deciders: chooser.version().into(), questions },
             ));
         }
-        let present = present.unwrap_or(self.seen);
         let chooser = if matches!(chooser, Chooser::Json) { Chooser::Lww } else { chooser };
-        let mut document = self.concurrent_with(present, engine)?;
+        let mut document = self.beside(others, engine, Chooser::Lww)?;
         let OpenConflicts { conflicts, notes } = document.open(chooser)?;
         let replaced = document.as_json().map(|json| json.replaced_object()).transpose()?.flatten();
-        let hidden = notes.into_keys().find(|name| present.contains_key(name));
+        let hidden = notes.into_keys().find(|name| present.is_some_and(|present| present.contains_key(name)));
         let reason = match (replaced, hidden) {
             (Some(path), _) => format!("others have changed {path} too"),
             (None, Some(name)) => format!("the resolver has a new value for its note {name}"),
@@ -139,7 +155,7 @@ impl LateWrite<'_> {
         engine: &dyn Engine,
         chooser: Chooser<'_>,
     ) -> Result<Viewed, Error> {
-        self.beside(&present.cloned().map_or(Write::Delete, Write::Put), engine, chooser)?.view(chooser)
+        self.beside(&[self.just_before(present)], engine, chooser)?.view(chooser)
     }
 
     /// The view of the `present` content with this write, which wins wherever both sides have written.
@@ -151,18 +167,24 @@ impl LateWrite<'_> {
     }
 
     /// The temporary document.
-    pub(super) fn concurrent_with(
+    pub(in crate::engine) fn concurrent_with(
         &self,
         present: &Map<String, Value>,
         engine: &dyn Engine,
     ) -> Result<Box<dyn MergeDocument>, Error> {
-        self.beside(&Write::Put(present.clone()), engine, Chooser::Lww)
+        self.beside(&[self.just_before(Some(present))], engine, Chooser::Lww)
     }
 
-    /// A document in which this write and the `other` one are concurrent.
+    /// A write of the core that leaves this content, and loses against this write.
+    pub(super) fn just_before(&self, content: Option<&Map<String, Value>>) -> OtherWrite {
+        let write = content.cloned().map_or(Write::Delete, Write::Put);
+        OtherWrite { write, writer: Origin::core().into(), time_ms: self.time_ms.saturating_sub(1) }
+    }
+
+    /// A document in which this write is concurrent with a sequence of others.
     fn beside(
         &self,
-        other: &Write,
+        others: &[OtherWrite],
         engine: &dyn Engine,
         chooser: Chooser<'_>,
     ) -> Result<Box<dyn MergeDocument>, Error> {
@@ -177,10 +199,12 @@ impl LateWrite<'_> {
         for _ in 0..2 {
             apply(&mut *own, &Write::Put(self.seen.clone()), &core(0), earlier_ms)?;
         }
-        let mut others = own.scratch();
-        apply(&mut *others, other, &core(1), earlier_ms)?;
+        let mut theirs = own.scratch();
+        for OtherWrite { write, writer, time_ms } in others {
+            apply(&mut *theirs, write, &Author { origin: writer.clone(), ..core(1) }, *time_ms)?;
+        }
         apply(&mut *own, self.write, &Author { origin: self.writer.clone(), ..core(2) }, self.time_ms)?;
-        own.merge(&others.delta(&Version::default())?)?;
+        own.merge(&theirs.delta(&Version::default())?)?;
         Ok(own)
     }
 }
@@ -224,74 +248,4 @@ pub fn decided(merged: &Viewed) -> Result<Option<Map<String, Value>>, Error> {
 
 fn refused(reason: &str) -> Error {
     Error::Refused { reason: format!("{reason}: read the document, and repeat the edit if it is still wanted") }
-}
-
-/// The fields of a document that a merge patch names. A patch depends only on them, so they can stand for the whole
-/// document in a [`LateWrite`].
-#[must_use]
-pub fn named_fields(patch: &Map<String, Value>, document: &Map<String, Value>) -> Map<String, Value> {
-    let named = |(name, wanted): (&String, &Value)| {
-        let value = match (wanted, document.get(name)?) {
-            (Value::Object(wanted), Value::Object(found)) => Value::Object(named_fields(wanted, found)),
-            (_, found) => found.clone(),
-        };
-        Some((name.clone(), value))
-    };
-    patch.iter().filter_map(named).collect()
-}
-
-/// The opposite of [`named_fields`]: a document in which the fields that a patch names are those of `named`.
-#[must_use]
-pub fn with_named_fields(
-    patch: &Map<String, Value>,
-    named: &Map<String, Value>,
-    mut document: Map<String, Value>,
-) -> Map<String, Value> {
-    for (name, wanted) in patch {
-        let value = match (wanted, named.get(name), document.remove(name)) {
-            (Value::Object(wanted), Some(Value::Object(named)), Some(Value::Object(inner))) => {
-                Some(Value::Object(with_named_fields(wanted, named, inner)))
-            }
-            (_, named, _) => named.cloned(),
-        };
-        document.extend(value.map(|value| (name.clone(), value)));
-    }
-    document
-}
-
-/// A merge patch without the lists that it leaves as they were `seen`. It would write them as a whole, over the items that
-/// others have added.
-#[must_use]
-pub fn without_equal_lists(patch: &Map<String, Value>, seen: &Map<String, Value>) -> Map<String, Value> {
-    let kept = |(name, wanted): (&String, &Value)| {
-        let value = match (wanted, seen.get(name)) {
-            (Value::Array(_), Some(before)) if before == wanted => return None,
-            (Value::Object(wanted), Some(Value::Object(before))) => Value::Object(without_equal_lists(wanted, before)),
-            _ => wanted.clone(),
-        };
-        Some((name.clone(), value))
-    };
-    patch.iter().filter_map(kept).collect()
-}
-
-/// A merge patch that gives the fields of `patch` their values in `merged`. It leaves out the fields in which the
-/// `present` value has won.
-#[must_use]
-pub fn restated_patch(
-    patch: &Map<String, Value>,
-    present: &Map<String, Value>,
-    merged: &Map<String, Value>,
-) -> Map<String, Value> {
-    let nothing = Map::new();
-    let restated = |(name, wanted): (&String, &Value)| {
-        let value = match (wanted, present.get(name), merged.get(name)) {
-            (Value::Object(wanted), before, Some(Value::Object(after))) => {
-                Value::Object(restated_patch(wanted, before.and_then(Value::as_object).unwrap_or(&nothing), after))
-            }
-            (_, before, after) if after == before && after != Some(wanted) => return None,
-            (_, _, after) => after.cloned().unwrap_or(Value::Null),
-        };
-        Some((name.clone(), value))
-    };
-    patch.iter().filter_map(restated).collect()
 }

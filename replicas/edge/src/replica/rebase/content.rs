@@ -1,0 +1,299 @@
+//! Applies the operation of a change to other content than its writer saw. [`rebase`] merges the two.
+//!
+//! The outbox keeps the original operation and its base, so that each further detour starts from what the writer did.
+
+use serde_json::{Map, Value};
+use skerry_channel::message::Collection;
+use skerry_model::DocumentKey;
+use skerry_model::document::{self, View};
+use skerry_model::engine::json::{spliced, splices_between, texts};
+use skerry_model::engine::rebase::{LateWrite, Mode, Present, named_fields, rebase, with_named_fields};
+use skerry_model::engine::{Basis, Delta, Engine, MergeDocument, Write, WriteContext};
+use skerry_model::problem::{Problem, ProblemKind};
+
+use crate::keys::outbox::{Operation, OutboxEntry};
+use crate::limits::WHOLE_BASE_BYTES_MAX;
+use crate::replica::decider::Decider;
+use crate::replica::document::{EvaluatedView, object};
+use crate::replica::write::{candidates, json};
+use crate::replica::{Answer, Replica};
+
+type Fields = Map<String, Value>;
+
+/// An operation that was applied again, in the form that the outbox stores.
+pub(super) struct Reapplied {
+    pub(super) operation: Operation,
+    /// See [`OutboxEntry::seen`].
+    pub(super) seen: Option<View>,
+    /// `None` if the operation changes nothing.
+    pub(super) delta: Option<Delta>,
+}
+
+impl Reapplied {
+    pub(super) fn unchanged(entry: &OutboxEntry, delta: Option<Delta>) -> Self {
+        Self { operation: entry.operation.clone(), seen: entry.seen.clone(), delta }
+    }
+}
+
+/// A write with the whole document that its writer saw.
+struct Intent {
+    write: Write,
+    seen: Fields,
+}
+
+/// The present version of a document.
+pub(super) struct PresentVersion<'a> {
+    key: &'a DocumentKey,
+    /// The JSON Pointers of the text fields.
+    text: &'a [String],
+    engine: &'a dyn Engine,
+    decider: Decider,
+    pub(super) view: Option<View>,
+    is_decided: bool,
+    has_legacy_core: bool,
+    now_ms: i64,
+}
+
+impl Replica {
+    pub(super) fn present<'a>(
+        &self,
+        collection: &'a Collection,
+        key: &'a DocumentKey,
+        engine: &'a dyn Engine,
+        document: &dyn MergeDocument,
+    ) -> PresentVersion<'a> {
+        let outcome = self.outcome(collection, key, document).ok();
+        let is_decided = outcome.as_ref().is_some_and(EvaluatedView::is_decided);
+        let view = outcome.and_then(|outcome| outcome.viewed.view);
+        PresentVersion {
+            key,
+            text: &collection.text,
+            engine,
+            decider: self.decider(collection),
+            view,
+            is_decided,
+            has_legacy_core: self.identity.has_legacy_core(),
+            now_ms: self.now_ms(),
+        }
+    }
+}
+
+impl PresentVersion<'_> {
+    /// Applies the operation of a change whose writer may have seen another version.
+    pub(super) fn apply(
+        &self,
+        document: &mut dyn MergeDocument,
+        entry: &OutboxEntry,
+        mode: Mode,
+        context: &WriteContext<'_>,
+    ) -> Answer<Reapplied> {
+        let basis = self.decider.basis(self.key, self.is_decided).with_legacy_core(self.has_legacy_core);
+        let content = object(self.view.as_ref())?;
+        let intent = self.intent(entry, content.as_ref(), mode)?;
+        let Some((Intent { write, seen }, json)) = intent.zip(document.as_json()) else {
+            return self.apply_unmerged(document, entry, mode, context, basis);
+        };
+        let late = LateWrite { write: &write, seen: &seen, writer: &context.author.origin, time_ms: context.time_ms };
+        let kept = |delta| -> Answer<_> {
+            let operation = match mode.write_of(&late) {
+                Write::Patch(patch) if mode == Mode::Retry => {
+                    Operation::Patch { seen: named_view(&patch, Some(&seen))?, patch: self::json(&patch) }
+                }
+                _ => entry.operation.clone(),
+            };
+            Ok(Reapplied { operation, seen: entry.seen.clone(), delta })
+        };
+        // The resolver is missing here, so the core decides.
+        if matches!(self.decider, Decider::Missing(_))
+            && content.as_ref().is_some_and(|content| *content != seen)
+            && write != Write::Delete
+        {
+            let whole = match mode.write_of(&late) {
+                Write::Operation(operation) => Write::Put(spliced(&operation, self.text, &seen)?),
+                other => other,
+            };
+            match json.apply_late(&whole, &WriteContext { seen: Some(&seen), ..*context }) {
+                Err(_) if mode == Mode::Retry => {}
+                delta => return kept(delta?),
+            }
+        }
+        let present = Present {
+            content: content.as_ref(),
+            deleted: None,
+            // Such a core takes no list of losers, so a write that lost would vanish.
+            history: Some(&*json).filter(|_| !self.has_legacy_core),
+            engine: self.engine,
+            chooser: self.decider.chooser(self.key),
+            text: self.text,
+        };
+        let Some(rebased) = rebase(&late, &present, mode)? else { return kept(None) };
+        let context = WriteContext { seen: content.as_ref(), ..*context };
+        kept(json.apply_rebased(&rebased, &context, basis, self.now_ms)?)
+    }
+
+    /// `None` if the change has no base to merge against.
+    fn intent(&self, entry: &OutboxEntry, content: Option<&Fields>, mode: Mode) -> Answer<Option<Intent>> {
+        let whole = object(entry.seen.as_ref())?;
+        Ok(match &entry.operation {
+            Operation::Put { document, seen: Some(seen) } => {
+                let seen = seen.object()?;
+                let document = document.object()?;
+                let splices = entry.spliced.then(|| as_splices(&seen, &document, self.text)).flatten();
+                Some(Intent { write: splices.map_or(Write::Put(document), Write::Operation), seen })
+            }
+            Operation::Patch { patch, seen: Some(named) } => {
+                let patch = document::parse(patch)?;
+                let named = named.object()?;
+                let seen = whole.or_else(|| Some(with_named_fields(&patch, &named, content?.clone())));
+                seen.map(|seen| Intent { write: Write::Patch(patch.into()), seen })
+            }
+            Operation::Operate { operation, .. } => {
+                let write = Write::Operation(serde_json::from_slice(operation).map_err(document::Error::Syntax)?);
+                whole.map(|seen| Intent { write, seen })
+            }
+            Operation::Delete | Operation::Nothing if mode == Mode::Automatic => {
+                whole.map(|seen| Intent { write: Write::Delete, seen })
+            }
+            Operation::Settle { .. } if mode == Mode::Automatic && whole.is_some() && whole.as_ref() != content => {
+                return Err(conflict_changed());
+            }
+            Operation::Put { seen: None, .. }
+            | Operation::Patch { seen: None, .. }
+            | Operation::Delete
+            | Operation::Nothing
+            | Operation::Settle { .. } => None,
+        })
+    }
+
+    /// Applies the operation as if its writer had seen this version.
+    fn apply_unmerged(
+        &self,
+        document: &mut dyn MergeDocument,
+        entry: &OutboxEntry,
+        mode: Mode,
+        context: &WriteContext<'_>,
+        basis: Basis<'_>,
+    ) -> Answer<Reapplied> {
+        let operation = match &entry.operation {
+            Operation::Settle { settlement, .. } if mode == Mode::Retry => {
+                Operation::Settle { settlement: settlement.clone(), candidates: None }
+            }
+            other => other.clone(),
+        };
+        let delta = apply_operation(document, &operation, None, self.view.as_ref(), context, basis)?;
+        Ok(Reapplied { seen: whole_seen(&operation, self.view.as_ref(), basis), operation, delta })
+    }
+}
+
+/// Applies an operation to the version `context.base`, which readers see as `shown`. `spliced` has the text fields of the
+/// collection if the operation is a PUT that [stands for splices](OutboxEntry::spliced).
+pub(super) fn apply_operation(
+    document: &mut dyn MergeDocument,
+    operation: &Operation,
+    spliced: Option<&[String]>,
+    shown: Option<&View>,
+    context: &WriteContext<'_>,
+    basis: Basis<'_>,
+) -> Answer<Option<Delta>> {
+    let (write, seen) = match operation {
+        Operation::Put { document, seen: Some(seen) }
+            if let Some(text) = spliced.filter(|_| shown == Some(seen))
+                && let Some(splices) = as_splices(&seen.object()?, &document.object()?, text) =>
+        {
+            (Write::Operation(splices), object(shown)?)
+        }
+        // A writer that saw no document does not remove fields that others have written since.
+        Operation::Put { document, seen: None } if shown.is_some() && basis.may_merge_documents() => {
+            let fields = object(shown)?.into_iter().flatten().chain(document.object()?);
+            (Write::Put(fields.collect()), object(shown)?)
+        }
+        Operation::Put { document, seen } => {
+            let empty = || shown.map(|_| Map::new());
+            (Write::Put(document.object()?), object(seen.as_ref())?.or_else(empty))
+        }
+        Operation::Patch { patch, .. } => {
+            let patch = serde_json::from_slice(patch).map_err(document::Error::Syntax)?;
+            (Write::Patch(patch), object(shown)?)
+        }
+        Operation::Delete => (Write::Delete, object(shown)?),
+        Operation::Nothing => return Ok(None),
+        Operation::Operate { operation, texts: seen } => {
+            let operation = serde_json::from_slice(operation).map_err(document::Error::Syntax)?;
+            let shown = object(shown)?;
+            // Positions in a text are only valid while the text is unchanged.
+            if seen.is_some_and(|seen| texts(&operation, shown.as_ref()) != Some(*seen)) {
+                let detail = "the text has changed since: read it, and repeat the edit if it is still wanted";
+                return Err(Problem::new(ProblemKind::Refused, detail));
+            }
+            (Write::Operation(operation), shown)
+        }
+        Operation::Settle { settlement, candidates: seen } => {
+            let settlement = serde_json::from_slice(settlement).map_err(document::Error::Syntax)?;
+            if seen.is_some() && *seen != Some(candidates(&settlement, document)?) {
+                return Err(conflict_changed());
+            }
+            (Write::Settle(settlement), object(shown)?)
+        }
+    };
+    Ok(document.apply_seen(&write, &WriteContext { seen: seen.as_ref(), ..*context }, basis)?)
+}
+
+/// The splices that turn `seen` into `wanted`, if the two differ only in their texts.
+fn as_splices(seen: &Fields, wanted: &Fields, text: &[String]) -> Option<Value> {
+    splices_between(seen, wanted, text).filter(|splices| spliced(splices, text, seen).is_ok_and(|it| it == *wanted))
+}
+
+fn conflict_changed() -> Problem {
+    Problem::new(
+        ProblemKind::Refused,
+        "the conflict has changed since: read it, and settle it again if it is still open",
+    )
+}
+
+/// See [`OutboxEntry::seen`].
+pub(in crate::replica) fn whole_seen(operation: &Operation, seen: Option<&View>, basis: Basis<'_>) -> Option<View> {
+    let lacks_it = matches!(operation, Operation::Patch { .. } | Operation::Delete | Operation::Settle { .. });
+    seen.filter(|_| lacks_it && basis.may_merge_documents()).cloned()
+}
+
+/// The fields of a document that a merge patch names. `None` if there is no document.
+pub(in crate::replica) fn named_view(
+    patch: &Value,
+    fields: Option<&Map<String, Value>>,
+) -> Result<Option<View>, document::Error> {
+    patch.as_object().zip(fields).map(|(patch, fields)| View::of(&named_fields(patch, fields))).transpose()
+}
+
+/// Whether the writer of an operation may have seen this version of the document.
+pub(super) fn may_have_seen(operation: &Operation, view: Option<&View>) -> bool {
+    let parsed = |json: &[u8]| serde_json::from_slice::<Value>(json).ok().zip(object(view).ok());
+    match operation {
+        Operation::Put { seen, .. } => seen.as_ref() == view,
+        Operation::Operate { operation, texts: seen } => parsed(operation)
+            .is_some_and(|(operation, fields)| texts(&operation, fields.as_ref()) == seen.map(|seen| *seen)),
+        Operation::Patch { patch, seen: seen @ Some(_) } => parsed(patch)
+            .is_some_and(|(patch, fields)| named_view(&patch, fields.as_ref()).is_ok_and(|named| named == *seen)),
+        Operation::Patch { seen: None, .. } | Operation::Delete | Operation::Nothing => true,
+        // A settlement ends the conflicts that are open now.
+        Operation::Settle { .. } => false,
+    }
+}
+
+/// Whether merging a patch into `next` needs more than the fields that it names. That is so if it edits an object which
+/// `next` lacks, or creates one, or writes a list whose items may have moved to another list.
+pub(super) fn needs_whole_document(operation: &Operation, next: Option<&View>) -> bool {
+    fn needs(patch: &Value, seen: &Value, next: &Value, is_short: bool) -> bool {
+        match patch {
+            Value::Array(_) => is_short,
+            Value::Object(_) if !seen.is_object() => is_short || next.is_object(),
+            Value::Object(patch) => {
+                next.is_null() || patch.iter().any(|(name, inner)| needs(inner, &seen[name], &next[name], is_short))
+            }
+            _ => false,
+        }
+    }
+    let Operation::Patch { patch, seen: Some(seen) } = operation else { return false };
+    let parsed = |json: &[u8]| serde_json::from_slice(json).unwrap_or(Value::Null);
+    let next = next.map_or(&[][..], |next| next.bytes());
+    needs(&parsed(patch), &parsed(seen.bytes()), &parsed(next), next.len() <= WHOLE_BASE_BYTES_MAX)
+}

@@ -1,0 +1,194 @@
+//! Merges a write by content with what others have written since. That is needed when a write takes a *detour*: its document has begun a
+//! new epoch, the core was restored, or a person retries or applies it. Then the document no longer has the version that the writer saw.
+//!
+//! **A write that takes a detour has the effect of a direct sync, or it waits for a person.** So [`rebase`] builds a temporary document
+//! from the base, adds the present values with their real times (`others.rs`), and runs the original write concurrently through the
+//! ordinary engine (`temporary.rs`). `tests/convergence/detours.rs` compares each detour with the direct route.
+//!
+//! Invariant: when a person retries or applies a patch, its base supplies no content to a document that exists or has existed.
+
+mod others;
+mod patch;
+mod temporary;
+
+use serde_json::{Map, Value};
+
+pub use self::patch::{named_fields, restated_patch, with_named_fields, without_equal_lists};
+use self::patch::{patch_or_put, without_confirmations, without_unnamed_extras};
+#[doc(hidden)]
+pub use self::temporary::LateMerge;
+pub use self::temporary::{LateWrite, add_hidden_candidates, decided};
+use super::json::{JsonDocument, merged_by_character, spliced, splices_between};
+use super::{Engine, Error, Viewed, Write};
+use crate::document;
+use crate::policy::Chooser;
+
+type Fields = Map<String, Value>;
+
+/// Who has chosen the detour.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// Nobody has. The write keeps its time and its confirmations, and the policy decides.
+    Automatic,
+    /// A person at the edge. The write wins unless a resolver decides, and the resolver's questions stay open.
+    Retry,
+    /// A person at the core. The write wins unless a resolver decides, and it answers the questions about fields and deletes.
+    Apply,
+}
+
+/// The document that a late write meets.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct Present<'a> {
+    /// `None` if there is no document.
+    pub content: Option<&'a Fields>,
+    /// The last content of a deleted document, if it is known.
+    pub deleted: Option<&'a Fields>,
+    /// Says when the values were written. Without it, the late write counts as the later one.
+    pub history: Option<&'a JsonDocument>,
+    pub engine: &'a dyn Engine,
+    pub chooser: Chooser<'a>,
+    /// The JSON Pointers of the text fields.
+    pub text: &'a [String],
+}
+
+/// A write to the present version.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+pub struct Rebased {
+    pub write: Write,
+    pub late: LateMerge,
+}
+
+impl From<Write> for Rebased {
+    fn from(write: Write) -> Self {
+        Self { write, late: LateMerge::default() }
+    }
+}
+
+/// The write that has the effect of a late one on the present version. `None` if it has none.
+///
+/// # Errors
+/// [`Error::Refused`] if the write must wait for a person. Otherwise the errors of a write and of a view.
+#[doc(hidden)]
+pub fn rebase(late: &LateWrite<'_>, present: &Present<'_>, mode: Mode) -> Result<Option<Rebased>, Error> {
+    let write = mode.write_of(late);
+    if present.content == Some(late.seen) {
+        return Ok(Some(write.into()));
+    }
+    let known = present.content.or(present.deleted);
+    let seen = match &write {
+        Write::Patch(Value::Object(patch)) if mode != Mode::Automatic && known.is_some() => {
+            &without_unnamed_extras(late.seen, patch, known)
+        }
+        _ => late.seen,
+    };
+    let late = LateWrite { write: &write, seen, ..*late };
+    let merges_documents = matches!(present.chooser, Chooser::Document(..));
+    match (&write, present.content) {
+        (Write::Delete, None) => return Ok(None),
+        (Write::Delete, Some(_)) if mode == Mode::Retry || !merges_documents => {
+            return Ok((mode != Mode::Automatic).then(|| Write::Delete.into()));
+        }
+        (Write::Patch(_) | Write::Operation(_), _) if mode == Mode::Apply && known.is_none() => {
+            return Err(cannot_apply("it changes a document that does not exist"));
+        }
+        (Write::Operation(operation), content) => {
+            let typed = spliced(operation, present.text, seen)?;
+            let merged = known.and_then(|known| merged_by_character([seen, &typed], known.clone(), present.text));
+            match (merged, content) {
+                (None, _) if mode == Mode::Apply => return Err(cannot_apply("it edits a text that was removed since")),
+                (Some(merged), Some(content)) if !merges_documents => {
+                    return Ok(splices_between(content, &merged, present.text).map(|it| Write::Operation(it).into()));
+                }
+                _ => {}
+            }
+        }
+        _ => {}
+    }
+    let mut merged = merge(&late, present, present.content, mode)?;
+    if present.content.is_none() && present.deleted.is_some() && merged.content.is_some() {
+        merged = merge(&late, present, present.deleted, mode)?;
+    }
+    let write = match (merged.content, present.content, &write) {
+        (Some(merged), Some(content), Write::Patch(Value::Object(patch))) if !merges_documents => {
+            patch_or_put(patch, content, merged)
+        }
+        (Some(merged), ..) => Write::Put(merged),
+        (None, None, _) if !merged.late.has_questions() => return Ok(None),
+        (None, ..) => Write::Delete,
+    };
+    Ok(Some(Rebased { write, late: merged.late }))
+}
+
+impl Mode {
+    /// The write as this mode takes it.
+    #[must_use]
+    pub fn write_of(self, late: &LateWrite<'_>) -> Write {
+        match (late.write, self) {
+            (Write::Patch(Value::Object(patch)), Self::Automatic) => {
+                Write::Patch(without_equal_lists(patch, late.seen).into())
+            }
+            (Write::Patch(Value::Object(patch)), Self::Retry | Self::Apply) => {
+                Write::Patch(without_confirmations(patch, late.seen).into())
+            }
+            (write, _) => write.clone(),
+        }
+    }
+}
+
+struct Merged {
+    /// `None` if the document is deleted.
+    content: Option<Fields>,
+    late: LateMerge,
+}
+
+impl Merged {
+    fn of((viewed, late): (Viewed, LateMerge)) -> Result<Self, Error> {
+        Ok(Self { content: decided(&viewed)?, late })
+    }
+}
+
+fn merge(late: &LateWrite<'_>, present: &Present<'_>, content: Option<&Fields>, mode: Mode) -> Result<Merged, Error> {
+    let Present { engine, chooser, .. } = *present;
+    let forced = || Merged::of((late.forced_on(content.unwrap_or(late.seen), engine)?, LateMerge::default()));
+    let resolved = || late.merge(content, engine, chooser).and_then(Merged::of);
+    let mut merged = match (mode, chooser) {
+        (Mode::Automatic, _) => return others::merge_in_time(late, present).and_then(Merged::of),
+        (Mode::Retry | Mode::Apply, Chooser::Lww | Chooser::Json) => forced()?,
+        (Mode::Retry, _) => resolved().or_else(|_| forced())?,
+        (Mode::Apply, _) => answered(late, engine, resolved()?)?,
+    };
+    merged.late.losers.clear();
+    Ok(merged)
+}
+
+/// Where a document resolver would ask a person, the applier has chosen the late write.
+fn answered(late: &LateWrite<'_>, engine: &dyn Engine, merged: Merged) -> Result<Merged, Error> {
+    let mut content = Value::from(merged.content);
+    for path in merged.late.asked() {
+        let own = Value::from(decided(&late.forced_on(late.seen, engine)?)?);
+        let undecided = || cannot_apply("the resolver leaves a decision about it to a person");
+        let mut steps = document::steps(path);
+        match (steps.pop(), content.pointer_mut(&document::pointer(&steps)), own.pointer(path).cloned()) {
+            _ if *late.write == Write::Delete => content = Value::Null,
+            (None, Some(deleted @ Value::Null), Some(own)) => *deleted = own,
+            (Some(name), Some(Value::Object(fields)), Some(own)) => drop(fields.insert(name, own)),
+            (Some(name), Some(Value::Object(fields)), None) => drop(fields.remove(&name)),
+            (Some(_), _, Some(own)) => *content.pointer_mut(path).ok_or_else(undecided)? = own,
+            _ => return Err(undecided()),
+        }
+    }
+    let content = if let Value::Object(fields) = content { Some(fields) } else { None };
+    Ok(Merged { content, late: LateMerge::default() })
+}
+
+/// Why refused work cannot be applied, with advice for its applier.
+#[doc(hidden)]
+#[must_use]
+pub fn cannot_apply(reason: &str) -> Error {
+    Error::Refused {
+        reason: format!("the work cannot be applied, because {reason}: edit the document, and discard the entry"),
+    }
+}

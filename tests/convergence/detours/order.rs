@@ -1,0 +1,149 @@
+//! The order that both sides edit, and their edits. Each edit writes a value of its own, so no value is changed back.
+
+use proptest::prelude::*;
+use serde_json::{Map, Value, json};
+use skerry_model::engine::Write;
+
+const FIELDS: [&str; 3] = ["status", "price", "note"];
+const SLOTS: [&str; 2] = ["day", "hour"];
+const LINES: u32 = 3;
+
+pub(super) fn first() -> Value {
+    let lines = Vec::from_iter((0..LINES).map(|id| json!({ "id": id, "count": 1 })));
+    let report = "one\ntwo\nthree\n";
+    json!({ "status": 0, "price": 0, "remaining": 1_000, "slot": { "day": 0, "hour": 0 }, "lines": lines, "report": report })
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    Set(usize),
+    Remove(usize),
+    SetInSlot(usize),
+    Sell,
+    AddLine,
+    /// Lines are named by their ids.
+    CountLine(u32),
+    RemoveLine(u32),
+    ClearLines,
+    /// Adds a word to the end of a line of the report.
+    Type(usize),
+}
+
+/// How an application sends an edit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Form {
+    Put,
+    /// Names only what changes.
+    Patch,
+    /// Also names the fields that stay as they are.
+    WholePatch,
+    /// A patch, unless the edit types.
+    Splice,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Edit {
+    pub(super) action: Action,
+    pub(super) form: Form,
+}
+
+pub(super) fn edit(forms: &'static [Form]) -> impl Strategy<Value = Edit> {
+    let action = prop_oneof![
+        4 => (0..FIELDS.len()).prop_map(Action::Set),
+        1 => (0..FIELDS.len()).prop_map(Action::Remove),
+        2 => (0..SLOTS.len()).prop_map(Action::SetInSlot),
+        2 => Just(Action::Sell),
+        2 => Just(Action::AddLine),
+        3 => (0..LINES).prop_map(Action::CountLine),
+        1 => (0..LINES).prop_map(Action::RemoveLine),
+        1 => Just(Action::ClearLines),
+        3 => (0..3_usize).prop_map(Action::Type),
+    ];
+    (action, prop::sample::select(forms)).prop_map(|(action, form)| Edit { action, form })
+}
+
+impl Edit {
+    /// The write of somebody who sees `order`. `None` if the edit would change nothing.
+    pub(super) fn write(self, order: &Value, number: u32) -> Option<Write> {
+        let mut after = order.clone();
+        let mut splice = None;
+        let line = |id: u32| order["lines"].as_array()?.iter().position(|line| line["id"] == id);
+        let field = match self.action {
+            Action::Set(at) => {
+                after[FIELDS[at]] = number.into();
+                FIELDS[at]
+            }
+            Action::Remove(at) => {
+                after.as_object_mut()?.remove(FIELDS[at])?;
+                FIELDS[at]
+            }
+            Action::SetInSlot(at) => {
+                after["slot"][SLOTS[at]] = number.into();
+                "slot"
+            }
+            Action::Sell => {
+                after["remaining"] = (order["remaining"].as_u64()? - u64::from(number)).into();
+                "remaining"
+            }
+            Action::AddLine => {
+                after["lines"].as_array_mut()?.push(json!({ "id": number, "count": 1 }));
+                "lines"
+            }
+            Action::CountLine(id) => {
+                after["lines"][line(id)?]["count"] = number.into();
+                "lines"
+            }
+            Action::RemoveLine(id) => {
+                after["lines"].as_array_mut()?.remove(line(id)?);
+                "lines"
+            }
+            Action::ClearLines => {
+                after["lines"].as_array_mut().filter(|lines| !lines.is_empty())?.clear();
+                "lines"
+            }
+            Action::Type(line) => {
+                let mut report = order["report"].as_str()?.to_owned();
+                let at = report.match_indices('\n').nth(line)?.0;
+                let word = format!(" w{number}");
+                report.insert_str(at, &word);
+                after["report"] = report.into();
+                splice = Some(json!({ "splice": [{ "path": "/report", "at": at, "insert": word }] }));
+                "report"
+            }
+        };
+        let changed = match self.action {
+            Action::SetInSlot(at) => json!({ SLOTS[at]: number }),
+            _ => after[field].clone(),
+        };
+        let whole: Map<_, _> = after.as_object()?.clone();
+        Some(match (self.form, splice) {
+            (Form::Put, _) => Write::Put(whole),
+            (Form::Splice, Some(splice)) => Write::Operation(splice),
+            (Form::Patch | Form::Splice, _) => Write::Patch(json!({ field: changed })),
+            (Form::WholePatch, _) => {
+                let mut patch = Value::Object(whole);
+                patch[field] = after[field].clone();
+                Write::Patch(patch)
+            }
+        })
+    }
+
+    pub(super) fn without_confirmations(self) -> Self {
+        Self { form: if self.form == Form::WholePatch { Form::Patch } else { self.form }, ..self }
+    }
+}
+
+/// The order with its lines and the words of each line of its report sorted. A detour loses the identities that order concurrent
+/// insertions at one place.
+pub(super) fn sorted(mut order: Value) -> Value {
+    if let Some(lines) = order["lines"].as_array_mut() {
+        lines.sort_by_key(|line| line["id"].as_u64());
+    }
+    let words = |line: &str| {
+        let mut words = Vec::from_iter(line.split(' '));
+        words.sort_unstable();
+        words.join(" ")
+    };
+    order["report"] = order["report"].as_str().map(|report| Vec::from_iter(report.split('\n').map(words))).into();
+    order
+}

@@ -302,7 +302,10 @@ impl Holder<'_> {
 
     async fn readable(&self, name: Attachment) -> Answer<StoredFile> {
         let row = match self.row(name).await? {
-            Some(row) if row.is_complete() && !self.service.is_erased(self.shard, &row).await? => Some(row),
+            Some(row) if !row.is_complete() => None,
+            Some(row) if !self.service.is_erased(self.shard, &row).await? => Some(row),
+            // A restored cluster may keep the row, because the objects belong to another timeline. A link must pass it by.
+            Some(_) if matches!(self.sender, FileUser::Core) => return Err(Problem::erased()),
             Some(_) | None => None,
         };
         // Administrators also read the files of documents that linked clusters could not merge.

@@ -95,3 +95,23 @@ fn a_restore_makes_no_field_of_a_note() {
     assert_eq!(write(&url, "PATCH", "items", "rope", &left(9)), 200);
     assert_eq!(read(&url, "items", "rope"), Some(left(9)));
 }
+
+#[test]
+fn a_question_delays_an_expiry_unless_that_is_told_otherwise() {
+    let cluster = Cluster::start_with(BINARIES, 1, 1, &["--history", "1"]);
+    let url = cluster.url(0);
+    deploy(&cluster, "asks", ASKING_RESOLVER).unwrap();
+    cluster.cli(&["collection", "create", "items", "--policy", "plugin:asks"]).unwrap();
+    let edge = Edge::start(&cluster, "shop");
+    let filed = json!({ "remaining": 10, "filed": "2020-01-01T00:00:00Z" });
+    concurrently(&url, &edge, "asked", &filed, [left(9), left(7)]);
+    concurrently(&url, &edge, "decided", &filed, [json!({ "price": 1 }), json!({ "price": 2 })]);
+    let set_expiry = ["collection", "set-expiry", "items", "--field", "filed", "--after", "1d"];
+    cluster.cli(&set_expiry).unwrap();
+    until("the expiry", || read(&url, "items", "decided").is_none().then_some(()));
+    let shown = cluster.cli(&["collection", "show", "items"]).unwrap();
+    assert!(shown.contains("1 overdue, waiting for a person") && read(&url, "items", "asked").is_some(), "{shown}");
+
+    cluster.cli(&[&set_expiry[..], &["--even-with-questions"]].concat()).unwrap();
+    until("the legal deadline", || read(&url, "items", "asked").is_none().then_some(()));
+}

@@ -389,7 +389,8 @@ fn show(Shown { collection, rule, expiry }: &Shown) -> String {
     }
     if let Some(rule) = &expiry.expiry {
         let paused = expiry.paused.as_ref().map(|reason| format!("; paused, because {reason}"));
-        table.row([&"expiry", &(expiry::describe(rule) + &paused.unwrap_or_default())]);
+        let waiting = expiry.waiting.map(|count| format!("; {count} overdue, waiting for a person"));
+        table.row([&"expiry", &(expiry::describe(rule) + &paused.or(waiting).unwrap_or_default())]);
     }
     if let Some(template) = &collection.spec.template {
         table.row([&"template", &serde_json::Value::Object(template.clone())]);

@@ -30,6 +30,9 @@ pub(super) struct SetExpiry {
     /// How long a document stays after that time, such as 30d, 12h or 0s
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     after: Duration,
+    /// Also delete the documents about which a resolver has an open question, as a legal deadline may demand
+    #[arg(long)]
+    even_with_questions: bool,
     /// Change nothing: count the documents that would be deleted now, and show the first ones
     #[arg(long)]
     dry_run: bool,
@@ -37,10 +40,11 @@ pub(super) struct SetExpiry {
 
 impl SetExpiry {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
-        let Self { collection, field, after, dry_run } = self;
+        let Self { collection, field, after, even_with_questions, dry_run } = self;
         let rule = ExpiryRule {
             field: field.clone(),
             after_seconds: after.as_secs().saturating_add((after.subsec_nanos() > 0).into()),
+            even_with_questions: *even_with_questions,
         };
         if !dry_run {
             patiently("changing", client.set_expiry(collection, Some(&rule))).await?;
@@ -65,9 +69,10 @@ impl SetExpiry {
     }
 }
 
-pub(super) fn describe(ExpiryRule { field, after_seconds }: &ExpiryRule) -> String {
-    match (after_seconds / DAY_SECONDS, after_seconds % DAY_SECONDS) {
-        (days @ 1.., 0) => format!("{days}d after {field}"),
-        _ => format!("{} after {field}", humantime::format_duration(Duration::from_secs(*after_seconds))),
-    }
+pub(super) fn describe(ExpiryRule { field, after_seconds, even_with_questions }: &ExpiryRule) -> String {
+    let after = match (after_seconds / DAY_SECONDS, after_seconds % DAY_SECONDS) {
+        (days @ 1.., 0) => format!("{days}d"),
+        _ => humantime::format_duration(Duration::from_secs(*after_seconds)).to_string(),
+    };
+    format!("{after} after {field}{}", if *even_with_questions { ", even with open questions" } else { "" })
 }

@@ -112,6 +112,9 @@ pub struct ExpiryStatus {
     /// Why nothing is deleted at the moment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<String>,
+    /// How many documents have passed their time, and wait for a person. Those with a resolver's question stay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -120,6 +123,9 @@ pub struct ExpiryRule {
     /// The path of a field with an RFC 3339 time in UTC, such as `closed.at`. Other values never expire.
     pub field: String,
     pub after_seconds: u64,
+    /// Whether a document also expires while a resolver's question about it is open.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub even_with_questions: bool,
 }
 
 /// An [`ExpiryRule`] at one moment.
@@ -132,7 +138,7 @@ pub struct Deadline {
 impl ExpiryRule {
     /// The rule at a time in milliseconds since 1970.
     pub fn at(&self, now_ms: u64) -> Result<Deadline, Problem> {
-        let Self { field, after_seconds } = self;
+        let Self { field, after_seconds, even_with_questions: _ } = self;
         if field.starts_with(['$', '-', '+']) || field.contains(['[', '\\']) || field.split('.').any(str::is_empty) {
             return Err(Problem::new(
                 ProblemKind::Malformed,
@@ -171,7 +177,7 @@ mod tests {
     #[test]
     fn only_a_time_in_utc_expires_and_none_early() {
         let now = "2027-01-01T10:00:30.5Z".parse::<Timestamp>().unwrap().as_millisecond().cast_unsigned();
-        let deadline = ExpiryRule { field: "closed.at".to_owned(), after_seconds: 30 }.at(now).unwrap();
+        let deadline = ExpiryRule { field: "closed.at".to_owned(), after_seconds: 30, even_with_questions: false }.at(now).unwrap();
         for (at, expected) in [
             (json!("2027-01-01T10:00:00Z"), Some(true)),
             (json!("2027-01-01T10:00:00.500Z"), Some(true)),

@@ -20,6 +20,7 @@ use skerry_model::document::{self, View};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Moment;
 
+use crate::lifecycle::rule_of;
 use super::collections::{self, ShowParameters, checked_options, spec_of};
 use super::{Services, restores};
 use crate::documents::requests::NOW;
@@ -65,7 +66,7 @@ async fn show(
         schema: schema.map(|schema| schema.object()).transpose().map_err(Problem::from)?,
         indexes,
         rule,
-        expiry: expiry.map(|expiry| ExpiryRule { field: expiry.field, after_seconds: expiry.after_seconds }),
+        expiry: expiry.as_ref().map(rule_of),
     }))
 }
 
@@ -108,8 +109,7 @@ async fn checked(services: &Services, settings: Settings) -> Result<CollectionSe
 /// Whether a collection keeps all its settings. The catalog itself refuses other options and indexes, and drops no index.
 fn only_adds(present: &CollectionSettings, new: &CollectionSettings) -> bool {
     let CollectionSettings { schema, rule, expiry, options: _, indexes: _ } = present;
-    let meaning = |expiry: &Expiry| (expiry.field.clone(), expiry.after_seconds);
     (schema.is_none() || *schema == new.schema)
         && (rule.is_none() || *rule == new.rule)
-        && (expiry.is_none() || expiry.as_ref().map(meaning) == new.expiry.as_ref().map(meaning))
+        && (expiry.is_none() || expiry.as_ref().map(rule_of) == new.expiry.as_ref().map(rule_of))
 }

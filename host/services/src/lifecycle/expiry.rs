@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use skerry_api::queries::Queries as _;
 use futures::future::BoxFuture;
 use serde_json::json;
 use skerry_api::lifecycle::{ExpiryRule, ExpiryStatus};
 use skerry_api::priority::PRIORITIES;
 use skerry_model::index::IndexDefinition;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::request::{Conditions, Match};
+use skerry_model::request::{Conditions, Consistency, Match};
 use skerry_model::{CollectionId, CollectionName, Timeline};
 use skerry_query::{Find, FoundPage, Query};
 
@@ -33,7 +34,19 @@ impl LifecycleService {
         let catalog = self.node.newest_catalog().await?;
         let paused =
             known(&catalog, name).map(|_| catalog.expiry_pause(name, self.node.timeline()).map(str::to_owned))?;
-        Ok(ExpiryStatus { expiry: catalog.expiry(name).map(rule_of), paused })
+        let expiry = catalog.expiry(name).map(rule_of);
+        let waiting = match expiry.as_ref().filter(|rule| !rule.even_with_questions && paused.is_none()) {
+            Some(rule) => self.count_overdue(name, rule).await?,
+            None => 0,
+        };
+        Ok(ExpiryStatus { expiry, paused, waiting: (waiting > 0).then_some(waiting) })
+    }
+
+    /// The documents that have passed their time, and wait for a person.
+    async fn count_overdue(&self, name: &CollectionName, rule: &ExpiryRule) -> Result<u64, Problem> {
+        let deadline = rule.at(self.node.clock().now_ms())?;
+        let find = Find::matching(json!({ &rule.field: deadline.range(), "$waiting": true })).count();
+        Ok(self.queries.query(Query::new(name, &find)?, Consistency::Local).await?.into_count()?.count)
     }
 
     /// Also creates an index on the field, unless there is one.
@@ -58,12 +71,12 @@ impl LifecycleService {
     /// The form in which the catalog stores an expiry that is set now.
     pub fn checked_expiry(&self, rule: ExpiryRule) -> Result<Expiry, Problem> {
         rule.at(0)?;
-        let ExpiryRule { field, after_seconds } = rule;
+        let ExpiryRule { field, after_seconds, even_with_questions } = rule;
         if after_seconds > EXPIRY_SECONDS_MAX {
             let detail = format!("after_seconds is {after_seconds}, the limit is {EXPIRY_SECONDS_MAX}");
             return Err(Problem::new(ProblemKind::Malformed, detail));
         }
-        Ok(Expiry { field, after_seconds, timeline: self.node.timeline(), is_restored: false })
+        Ok(Expiry { field, after_seconds, timeline: self.node.timeline(), is_restored: false, even_with_questions })
     }
 
     pub(super) fn delete_expired(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
@@ -95,7 +108,10 @@ impl LifecycleService {
             let unchanged = Conditions { if_match: Some(Match::Tags(vec![etags[id].clone()])), if_none_match: None };
             let deleted = loader
                 .load(id)
-                .and_then(|it| removal::expire((&loader.rows, &loader.context), collection, it, &unchanged));
+                .and_then(|working| match !expiry.even_with_questions && working.has_questions(&loader.context, collection)? {
+                    true => Ok(None),
+                    false => removal::expire((&loader.rows, &loader.context), collection, working, &unchanged),
+                });
             Ok(deleted
                 .inspect_err(|problem| tracing::warn!(key = %id.1, %problem, "a document cannot expire"))
                 .unwrap_or(None))
@@ -164,6 +180,8 @@ fn describe_pauses(catalog: &Catalog, timeline: Timeline) -> Option<String> {
     (!sentences.is_empty()).then(|| sentences.join("; "))
 }
 
-fn rule_of(expiry: &Expiry) -> ExpiryRule {
-    ExpiryRule { field: expiry.field.clone(), after_seconds: expiry.after_seconds }
+#[must_use]
+pub fn rule_of(expiry: &Expiry) -> ExpiryRule {
+    let Expiry { field, after_seconds, even_with_questions, timeline: _, is_restored: _ } = expiry.clone();
+    ExpiryRule { field, after_seconds, even_with_questions }
 }

@@ -28,6 +28,7 @@ mod status;
 use futures::future::BoxFuture;
 use skerry_model::problem::Problem;
 
+pub use self::expiry::rule_of;
 use crate::access::AccessService;
 use crate::archive::ArchiveService;
 use crate::documents::DocumentService;

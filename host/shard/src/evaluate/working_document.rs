@@ -329,6 +329,17 @@ impl WorkingDocument {
         Ok(self.merge.as_ref().map(|merge| merge.open(chooser)).transpose()?)
     }
 
+    /// Whether a question of the resolver waits for a person.
+    #[doc(hidden)]
+    pub fn has_questions(&self, context: &Context, collection: &Collection) -> Result<bool, Problem> {
+        let Some(merge) = self.merge.as_ref().filter(|_| self.head().is_some_and(|head| head.conflicts > 0)) else {
+            return Ok(false);
+        };
+        let resolver = context.resolver(&collection.policy)?;
+        let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(self.key.as_str());
+        Ok(!merge.assess_conflicts(chooser)?.questions.is_empty())
+    }
+
     /// The merge document, to be kept for the next evaluation.
     #[must_use]
     pub fn into_merge(self) -> Option<Box<dyn MergeDocument>> {

@@ -77,7 +77,6 @@ excuses! {
     SpliceAddsLine: Bug("a reapplied splice adds a line break that nobody has typed"),
     AnswerDropsLaterWrite: Bug("the answer to a question about a whole document drops the writes that no candidate has"),
     QuestionAboutDeleteVanishes: Bug("a further delete or creation ends the question about an edit that it has not seen"),
-    ExpiryEndsQuestion: Bug("an expiry deletes a document whose question waits for a person"),
     UndoDropsConflict: Bug("the undo of a delete loses the conflicts that waited for a person"),
     UndoRepeatsItem: Bug("an undo writes a deleted document anew, so its items double where a linked cluster has kept it"),
     UndoFailsUnderSelector: Bug("a token with a selector cannot undo its own bulk delete"),

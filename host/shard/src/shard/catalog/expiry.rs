@@ -18,6 +18,9 @@ pub struct Expiry {
     /// Whether its collection was restored since it was set. Then it pauses for the same reason.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_restored: bool,
+    /// Otherwise a document stays while a resolver's question about it is open.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub even_with_questions: bool,
 }
 
 /// The expiry of a shared collection, as one cluster tells it to another. Linked clusters take the greatest entry.
@@ -71,6 +74,10 @@ impl Catalog {
         if expiry.is_some() && self.engine(&known.policy) == EngineKind::State {
             let detail =
                 format!("{name} has policy {}, but counters, sets and merge policies do not expire", known.policy);
+            return Err(Problem::new(ProblemKind::Refused, detail));
+        }
+        if expiry.is_some_and(|expiry| expiry.even_with_questions) && self.format < Format::CUSTODY {
+            let detail = "an expiry can ignore questions once all nodes are upgraded";
             return Err(Problem::new(ProblemKind::Refused, detail));
         }
         Ok(self.expiry(name) != expiry)

@@ -292,7 +292,7 @@ impl<'a> Target<'a> {
         if let Some(rule) = &self.settings.expiry {
             let described = expiry::describe(rule);
             let state = match self.client.expiry(name).await {
-                Ok(ExpiryStatus { expiry: Some(_), paused: None }) => return Ok(()),
+                Ok(ExpiryStatus { expiry: Some(_), paused: None, .. }) => return Ok(()),
                 Ok(ExpiryStatus { expiry: None, .. }) => "was not restored",
                 Ok(_) | Err(_) => "is paused, because it could delete the restored documents at once",
             };

@@ -204,7 +204,7 @@ impl JobLedger {
                 self.findings.fail(format!("a job was deleted before its time, and without a request: {change}"));
             }
             if history.waits && !history.newest[UNSURE].is_null() && !self.job(key).was_deleted {
-                self.findings.excuse(Excuse::ExpiryEndsQuestion, subject, change);
+                self.findings.fail(format!("an expiry has ended the question about {subject}: {change}"));
             }
         }
         self.job(key).was_deleted = true;

@@ -100,8 +100,8 @@ fn a_restore_makes_no_field_of_a_note() {
 fn a_question_delays_an_expiry_unless_that_is_told_otherwise() {
     let cluster = Cluster::start_with(BINARIES, 1, 1, &["--history", "1"]);
     let url = cluster.url(0);
-    deploy(&cluster, "asks", ASKING_RESOLVER).unwrap();
-    cluster.cli(&["collection", "create", "items", "--policy", "plugin:asks"]).unwrap();
+    deploy(&cluster, ASKING_RESOLVER, &[]).unwrap();
+    cluster.cli(&["collection", "create", "items", "--policy", "plugin:shop"]).unwrap();
     let edge = Edge::start(&cluster, "shop");
     let filed = json!({ "remaining": 10, "filed": "2020-01-01T00:00:00Z" });
     concurrently(&url, &edge, "asked", &filed, [left(9), left(7)]);

@@ -177,7 +177,9 @@ mod tests {
     #[test]
     fn only_a_time_in_utc_expires_and_none_early() {
         let now = "2027-01-01T10:00:30.5Z".parse::<Timestamp>().unwrap().as_millisecond().cast_unsigned();
-        let deadline = ExpiryRule { field: "closed.at".to_owned(), after_seconds: 30, even_with_questions: false }.at(now).unwrap();
+        let deadline = ExpiryRule { field: "closed.at".to_owned(), after_seconds: 30, even_with_questions: false }
+            .at(now)
+            .unwrap();
         for (at, expected) in [
             (json!("2027-01-01T10:00:00Z"), Some(true)),
             (json!("2027-01-01T10:00:00.500Z"), Some(true)),

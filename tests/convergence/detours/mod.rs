@@ -1,7 +1,8 @@
 //! A write that takes a detour has the effect of a direct sync. Each case plays the same edits twice, directly and by a detour, and
 //! compares the results. The direct route never rebases anything, so it is the oracle.
 //!
-//! A person's retry or apply is compared with a direct write that has no confirmations, and is later than all others.
+//! A person's retry or apply is compared with a direct write that has no confirmations, and is later than all others. Under a document
+//! resolver, no detour has confirmations.
 //!
 //! `PROPTEST_CASES` sets the number of cases, and `PROPTEST_RNG_SEED` chooses others.
 
@@ -24,7 +25,8 @@ use skerry_tests::edge::Edge;
 use self::order::{Action, Edit, Form, edit};
 use crate::world::{World, bundled};
 
-const POLICIES: [&str; 3] = ["lww", "json", "plugin:stock"];
+const STOCK: &str = "plugin:stock";
+const POLICIES: [&str; 3] = ["lww", "json", STOCK];
 const EDGE: &str = "van";
 /// The time between two edits, in milliseconds.
 const STEP_MS: u64 = 1_000;
@@ -92,11 +94,32 @@ fn refused() -> Authority {
 }
 
 /// What a route has led to.
-#[derive(Debug, PartialEq)]
 struct Outcome {
     order: Value,
-    /// For each conflict, the values that readers do not see.
-    hidden: BTreeMap<String, BTreeSet<String>>,
+    /// The values of all candidates of each conflict.
+    conflicts: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Outcome {
+    fn shown(&self) -> Value {
+        order::sorted(self.order.clone())
+    }
+
+    /// The order, with the candidates in place of each contested value.
+    fn with_candidates(&self) -> Value {
+        let mut order = self.order.clone();
+        for (path, candidates) in self.conflicts.iter().filter(|(_, candidates)| candidates.len() > 1) {
+            *order.pointer_mut(path).unwrap() = json!(candidates);
+        }
+        order::sorted(order)
+    }
+
+    /// Which fields and lines exist.
+    fn outline(&self) -> Value {
+        let order = self.shown();
+        let lines = Vec::from_iter(order["lines"].as_array().unwrap().iter().map(|line| &line["id"]));
+        json!([Vec::from_iter(order.as_object().unwrap().keys()), lines])
+    }
 }
 
 struct Play {
@@ -169,14 +192,12 @@ impl Play {
         assert_eq!(self.world.edges[0].view(&at()), shown);
         let order = Value::from(shown.unwrap().0.object().unwrap());
         let report = json!(self.world.core.conflict_report(&at()));
-        let hidden = report["conflicts"].as_array().unwrap().iter().filter_map(|conflict| {
-            let path = conflict["path"].as_str().unwrap();
-            let values = conflict["candidates"].as_array().unwrap().iter().map(|candidate| &candidate["value"]);
-            let hidden =
-                BTreeSet::from_iter(values.filter(|it| Some(*it) != order.pointer(path)).map(Value::to_string));
-            (!hidden.is_empty()).then(|| (path.to_owned(), hidden))
+        let conflicts = report["conflicts"].as_array().unwrap().iter().map(|conflict| {
+            let candidates = conflict["candidates"].as_array().unwrap().iter();
+            let values = candidates.map(|candidate| candidate["value"].to_string()).collect();
+            (conflict["path"].as_str().unwrap().to_owned(), values)
         });
-        Outcome { hidden: hidden.collect(), order: order::sorted(order) }
+        Outcome { conflicts: conflicts.collect(), order }
     }
 }
 
@@ -187,6 +208,7 @@ impl Case {
         for (number, (edit, earlier)) in self.own.iter().zip(&self.earlier).enumerate() {
             match is_chosen {
                 true => play.write_offline(number, edit.without_confirmations(), self.others.len()),
+                false if self.policy == STOCK => play.write_offline(number, edit.without_confirmations(), *earlier),
                 false => play.write_offline(number, *edit, *earlier),
             }
         }
@@ -240,10 +262,29 @@ impl Case {
     fn check(&self) {
         let direct = self.directly();
         let detour = self.by_detour();
-        assert_eq!(detour.order, direct.order);
-        if !self.detour.is_chosen() && self.policy != "plugin:stock" {
-            assert_eq!(detour.hidden, direct.hidden);
+        match (self.detour.is_chosen(), self.policy) {
+            // The person has decided against the others' value before the removal.
+            (true, _) if self.removes_contested() => {}
+            (false, _) if self.removes_contested() => assert_eq!(detour.outline(), direct.outline()),
+            (true, _) | (false, STOCK) => assert_eq!(detour.shown(), direct.shown()),
+            // The ids of operations choose the winner, and an epoch loses them.
+            (false, "json") => assert_eq!(detour.with_candidates(), direct.with_candidates()),
+            (false, _) => {
+                assert_eq!((detour.shown(), detour.with_candidates()), (direct.shown(), direct.with_candidates()))
+            }
         }
+    }
+
+    /// Whether both sides write one value, and the edge then removes it.
+    fn removes_contested(&self) -> bool {
+        let is_contested = |at: usize, removal: &Edit| {
+            let is_written = |other: &Edit| {
+                let writes_too = |own: &Edit| own.action == other.action || own.form == Form::WholePatch;
+                removal.action.removes(other.action) && self.own[..at].iter().any(writes_too)
+            };
+            self.others.iter().any(is_written)
+        };
+        self.own.iter().enumerate().any(|(at, removal)| is_contested(at, removal))
     }
 }
 

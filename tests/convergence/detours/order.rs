@@ -29,6 +29,18 @@ pub(super) enum Action {
     Type(usize),
 }
 
+impl Action {
+    /// Whether it removes the value that another action writes.
+    pub(super) fn removes(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Remove(one), Self::Set(other)) => one == other,
+            (Self::RemoveLine(one), Self::CountLine(other)) => one == other,
+            (Self::ClearLines, Self::CountLine(_)) => true,
+            _ => false,
+        }
+    }
+}
+
 /// How an application sends an edit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {

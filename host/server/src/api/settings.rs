@@ -8,7 +8,6 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 use skerry_api::extract::{Named, Parameters};
-use skerry_api::lifecycle::ExpiryRule;
 use skerry_api::limits::SCHEMA_BODY_BYTES_MAX;
 use skerry_api::openapi::OpenApi;
 use skerry_api::payload::JsonBody;
@@ -20,11 +19,10 @@ use skerry_model::document::{self, View};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Moment;
 
-use crate::lifecycle::rule_of;
 use super::collections::{self, ShowParameters, checked_options, spec_of};
 use super::{Services, restores};
 use crate::documents::requests::NOW;
-use crate::shard::catalog::expiry::Expiry;
+use crate::lifecycle::rule_of;
 use crate::shard::catalog::settings::CollectionSettings;
 
 const BODY_BYTES_MAX: usize = collections::BODY_BYTES_MAX + SCHEMA_BODY_BYTES_MAX;

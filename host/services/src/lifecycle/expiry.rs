@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use skerry_api::queries::Queries as _;
 use futures::future::BoxFuture;
 use serde_json::json;
 use skerry_api::lifecycle::{ExpiryRule, ExpiryStatus};
 use skerry_api::priority::PRIORITIES;
+use skerry_api::queries::Queries as _;
 use skerry_model::index::IndexDefinition;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Conditions, Consistency, Match};
@@ -106,12 +106,12 @@ impl LifecycleService {
                 return Ok(None);
             }
             let unchanged = Conditions { if_match: Some(Match::Tags(vec![etags[id].clone()])), if_none_match: None };
-            let deleted = loader
-                .load(id)
-                .and_then(|working| match !expiry.even_with_questions && working.has_questions(&loader.context, collection)? {
+            let deleted = loader.load(id).and_then(|working| {
+                match !expiry.even_with_questions && working.has_questions(&loader.context, collection)? {
                     true => Ok(None),
                     false => removal::expire((&loader.rows, &loader.context), collection, working, &unchanged),
-                });
+                }
+            });
             Ok(deleted
                 .inspect_err(|problem| tracing::warn!(key = %id.1, %problem, "a document cannot expire"))
                 .unwrap_or(None))

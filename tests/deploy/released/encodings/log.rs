@@ -60,8 +60,13 @@ fn record(name: &str, effect: LogEffect) -> Case {
 
 pub(super) fn steps() -> Vec<(&'static str, SettingStep)> {
     let name: CollectionName = "orders".parse().unwrap();
-    let expiry =
-        Expiry { field: "closed_at".to_owned(), after_seconds: 86_400, timeline: TIMELINE, is_restored: false, even_with_questions: false };
+    let expiry = Expiry {
+        field: "closed_at".to_owned(),
+        after_seconds: 86_400,
+        timeline: TIMELINE,
+        is_restored: false,
+        even_with_questions: false,
+    };
     let paused = Some(Expiry { is_restored: true, ..expiry.clone() });
     let parts = vec![
         CatalogStep::SetSchema { name: name.clone(), schema: None }.into(),

@@ -8,6 +8,11 @@ use crate::ids::Origin;
 use crate::policy::{Candidate, Chooser};
 
 impl JsonDocument {
+    /// A quick test. Other repairs pass it too.
+    pub(crate) const fn has_listed_losers(&self) -> bool {
+        self.shape.has_repairs
+    }
+
     /// The listing has the time `listed_ms`. An earlier write of the same author that is rebased later does not end it.
     ///
     /// # Errors

@@ -8,6 +8,7 @@ use automerge::legacy::{Key, ObjectId, OpType};
 use automerge::transaction::Transaction;
 use automerge::{AutomergeError, ReadDoc as _};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::JsonDocument;
 use super::actor::ActorKind;
@@ -32,7 +33,11 @@ pub(crate) struct LastWrite {
 
 /// The last write of each field and item, with its path. An object comes before its content.
 #[derive(Debug, Default)]
-pub(crate) struct LastWrites(Vec<(Vec<String>, LastWrite)>);
+pub(crate) struct LastWrites {
+    all: Vec<(Vec<String>, LastWrite)>,
+    /// The values over which a rebased write has won, with the positions of their fields in `all`.
+    replaced: Vec<(usize, Value)>,
+}
 
 /// The times of all fields and items, in the order of [`LastWrites`].
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -44,16 +49,24 @@ pub(super) struct RecordedTimes {
 
 impl LastWrites {
     pub(crate) fn at(&self, path: &[String]) -> Option<&LastWrite> {
-        self.0.iter().find(|(own, _)| own == path).map(|(_, last)| last)
+        self.all.iter().find(|(own, _)| own == path).map(|(_, last)| last)
     }
 
     pub(crate) fn latest(&self) -> Option<&LastWrite> {
-        self.0.iter().map(|(_, last)| last).max()
+        self.all.iter().map(|(_, last)| last).max()
+    }
+
+    /// The paths and the values of others over which the rebased writes of one writer have won.
+    pub(crate) fn replaced_by(&self, writer: &Origin) -> impl Iterator<Item = (&[String], &Value)> {
+        let replaced = self.replaced.iter().map(|(at, value)| (&self.all[*at], value));
+        replaced
+            .filter(move |((_, last), _)| last.writer.name() == *writer)
+            .map(|((path, _), value)| (&path[..], value))
     }
 
     pub(super) fn record(&self) -> RecordedTimes {
         let mut before = 0;
-        let runs = self.0.chunk_by(|one, next| one.1.time_ms == next.1.time_ms).map(|run| {
+        let runs = self.all.chunk_by(|one, next| one.1.time_ms == next.1.time_ms).map(|run| {
             let time_ms = run[0].1.time_ms;
             (run.len(), time_ms.wrapping_sub(std::mem::replace(&mut before, time_ms)))
         });
@@ -97,6 +110,7 @@ impl JsonDocument {
         let carried = self.carried_times(&merger);
         let mut by_change = BTreeMap::new();
         let mut all = Vec::new();
+        let mut replaced = Vec::new();
         visit(&tree, &mut Vec::new(), &mut |path, cell| {
             let entry = &cell.entries[cell.winner];
             let change = entry.content.text().map_or(entry.author, |text| text.latest.change);
@@ -104,9 +118,11 @@ impl JsonDocument {
             if let Some(carried) = carried.as_ref().filter(|carried| carried.change == change) {
                 last.time_ms = carried.times.get(&cell.register).copied().unwrap_or(last.time_ms);
             }
+            let of_others = cell.losers.iter().rfind(|loser| loser.origin != last.writer.as_str());
+            replaced.extend(of_others.map(|loser| (all.len(), loser.value.clone())));
             all.push((path.to_vec(), last));
         });
-        LastWrites(all)
+        LastWrites { all, replaced }
     }
 
     /// `None` if the epoch has no record, or if that does not fit its content. Only the record of a core counts.
@@ -134,7 +150,7 @@ impl JsonDocument {
 }
 
 fn last_write(merger: &Merger<'_>, change: usize) -> LastWrite {
-    let candidate = merger.candidate(change, serde_json::Value::Null);
+    let candidate = merger.candidate(change, Value::Null);
     let writer = Writer::new(candidate.origin).unwrap_or_else(|_| Origin::core().into());
     LastWrite { time_ms: candidate.time, writer }
 }

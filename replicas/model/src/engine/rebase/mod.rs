@@ -73,8 +73,11 @@ impl From<Write> for Rebased {
 /// [`Error::Refused`] if the write must wait for a person. Otherwise the errors of a write and of a view.
 #[doc(hidden)]
 pub fn rebase(late: &LateWrite<'_>, present: &Present<'_>, mode: Mode) -> Result<Option<Rebased>, Error> {
-    let write = mode.write_of(late);
-    if present.content == Some(late.seen) {
+    let merges_documents = matches!(present.chooser, Chooser::Document(..));
+    // A document resolver sees no confirmation, but the later one wins. It would undo what the resolver has merged into that value.
+    let write = if merges_documents && present.content != Some(late.seen) { Mode::Retry } else { mode }.write_of(late);
+    let has_losers = mode == Mode::Automatic && present.history.is_some_and(JsonDocument::has_listed_losers);
+    if present.content == Some(late.seen) && !(has_losers && matches!(write, Write::Put(_) | Write::Patch(_))) {
         return Ok(Some(write.into()));
     }
     let known = present.content.or(present.deleted);
@@ -85,7 +88,6 @@ pub fn rebase(late: &LateWrite<'_>, present: &Present<'_>, mode: Mode) -> Result
         _ => late.seen,
     };
     let late = LateWrite { write: &write, seen, ..*late };
-    let merges_documents = matches!(present.chooser, Chooser::Document(..));
     match (&write, present.content) {
         (Write::Delete, None) => return Ok(None),
         (Write::Delete, Some(_)) if mode == Mode::Retry || !merges_documents => {

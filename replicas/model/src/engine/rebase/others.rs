@@ -2,15 +2,17 @@
 //!
 //! Only contested values need a time. So a first merge finds them, and a second one writes them one after another.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
 use super::temporary::OtherWrite;
-use super::{Fields, LateMerge, LateWrite, Present};
+use super::{Fields, LateMerge, LateWrite, Present, decided};
 use crate::document;
 use crate::engine::json::{LastWrite, LastWrites, into_fields, lookup, new_indices, set};
-use crate::engine::{Error, Viewed, Write};
+use crate::engine::{Engine, Error, Viewed, Write};
+use crate::ids::Origin;
 use crate::policy::{Chooser, Conflict};
 
 /// A value of the present document that the late write contests.
@@ -22,22 +24,46 @@ struct Contested {
 
 pub(super) fn merge_in_time(late: &LateWrite<'_>, present: &Present<'_>) -> Result<(Viewed, LateMerge), Error> {
     let Present { engine, chooser, .. } = *present;
-    let others = match present.content.zip(present.history) {
-        Some((content, history)) if matches!(chooser, Chooser::Document(..)) => {
-            let whole = Write::Put(content.clone());
-            history.last_writes(chooser).latest().map(|last| vec![beside(late, whole, last)])
-        }
-        // Under `json`, the ids of the operations decide, and these are lost.
-        Some((content, history)) if !matches!(chooser, Chooser::Json) => {
-            let contested = contested(late, present, content)?;
-            (!contested.is_empty()).then(|| in_order(late, content, contested, &history.last_writes(chooser)))
-        }
-        Some(_) | None => None,
+    let Some((content, history)) = present.content.zip(present.history) else {
+        return late.merge(present.content, engine, chooser);
     };
-    match others {
-        Some(others) => late.merge_after(&others, present.content, engine, chooser),
-        None => late.merge(present.content, engine, chooser),
+    let times = LazyCell::new(|| history.last_writes(chooser));
+    let content = &match history.has_listed_losers() {
+        true => with_replaced_values(late, engine, content, &times)?,
+        false => content.clone(),
+    };
+    let mut first = late.just_before(Some(content));
+    if let Chooser::Document(..) = chooser {
+        first = times.latest().map_or(first, |last| beside(late, Write::Put(content.clone()), last));
     }
+    // Under `json`, the ids of the operations decide, and these are lost.
+    let contested = if let Chooser::Json = chooser { Vec::new() } else { contested(late, present, content)? };
+    let others = if contested.is_empty() { vec![first] } else { in_order(late, first, content, contested, &times) };
+    late.merge_after(&others, Some(content), engine, chooser)
+}
+
+/// An earlier late write of the same writer may have won over a value that this write removes. Its writer has not seen that value, so
+/// it counts as a concurrent edit again.
+fn with_replaced_values(
+    late: &LateWrite<'_>,
+    engine: &dyn Engine,
+    content: &Fields,
+    times: &LastWrites,
+) -> Result<Fields, Error> {
+    let writer = late.writer.name();
+    let mut replaced = times.replaced_by(&writer).filter(|_| writer != Origin::core()).peekable();
+    if replaced.peek().is_none() {
+        return Ok(content.clone());
+    }
+    let seen = Value::Object(late.seen.clone());
+    let written = Value::from(decided(&late.forced_on(late.seen, engine)?)?);
+    let mut content = Value::Object(content.clone());
+    for (path, value) in replaced {
+        if follow(&content, &seen, path).is_some_and(|path| follow(&seen, &written, &path).is_none()) {
+            set(&mut content, path, Some(value.clone()));
+        }
+    }
+    Ok(into_fields(content).expect("only fields and items were set"))
 }
 
 fn contested(late: &LateWrite<'_>, present: &Present<'_>, content: &Fields) -> Result<Vec<Contested>, Error> {
@@ -69,7 +95,10 @@ fn follow(mut from: &Value, mut to: &Value, path: &[String]) -> Option<Vec<Strin
         let next = match (from, to) {
             (Value::Array(from), Value::Array(to)) => {
                 let index = step.parse().ok()?;
-                new_indices(from, to).get(&index).unwrap_or(&index).to_string()
+                let indices = new_indices(from, to);
+                // An item that was replaced in its place has no partner.
+                let is_replaced = from.len() == to.len() && indices.values().all(|taken| *taken != index);
+                indices.get(&index).or(is_replaced.then_some(&index))?.to_string()
             }
             _ => step.clone(),
         };
@@ -80,8 +109,14 @@ fn follow(mut from: &Value, mut to: &Value, path: &[String]) -> Option<Vec<Strin
     Some(found)
 }
 
-/// The first write leaves the contested values alone. The others add them, in the order of their times.
-fn in_order(late: &LateWrite<'_>, content: &Fields, contested: Vec<Contested>, times: &LastWrites) -> Vec<OtherWrite> {
+/// Splits the `whole` write of others. Its first part leaves the contested values alone, and the rest adds them in the order of their times.
+fn in_order(
+    late: &LateWrite<'_>,
+    whole: OtherWrite,
+    content: &Fields,
+    contested: Vec<Contested>,
+    times: &LastWrites,
+) -> Vec<OtherWrite> {
     let content = Value::Object(content.clone());
     let mut reached = content.clone();
     let mut by_time = BTreeMap::<&LastWrite, Vec<Vec<String>>>::new();
@@ -94,7 +129,7 @@ fn in_order(late: &LateWrite<'_>, content: &Fields, contested: Vec<Contested>, t
         }
     }
     let fields = |document: &Value| into_fields(document.clone()).expect("only fields and items were set");
-    let mut writes = vec![late.just_before(Some(&fields(&reached)))];
+    let mut writes = vec![OtherWrite { write: Write::Put(fields(&reached)), ..whole }];
     for (last, paths) in by_time {
         for path in paths {
             set(&mut reached, &path, lookup(&content, &path).cloned());

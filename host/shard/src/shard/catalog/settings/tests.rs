@@ -32,7 +32,13 @@ fn every_setting() -> CollectionSettings {
         schema: view(json!({ "required": ["total"] })),
         indexes: vec![IndexDefinition { name: "by-total".parse().unwrap(), fields: vec!["total".to_owned()] }],
         rule: Some("rule".parse().unwrap()),
-        expiry: Some(Expiry { field: "closed".to_owned(), after_seconds: 9, timeline: TIMELINE, is_restored: true, even_with_questions: true }),
+        expiry: Some(Expiry {
+            field: "closed".to_owned(),
+            after_seconds: 9,
+            timeline: TIMELINE,
+            is_restored: true,
+            even_with_questions: true,
+        }),
     }
 }
 

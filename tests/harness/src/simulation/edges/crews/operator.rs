@@ -147,7 +147,12 @@ impl Desk {
         if self.company.has(Feature::Expiry)
             && (settings.expiry.is_none() || client.expiry(name).await?.paused.is_some())
         {
-            client.set_expiry(name, Some(&ExpiryRule { field: ENDS.to_owned(), after_seconds: 0, even_with_questions: false })).await?;
+            client
+                .set_expiry(
+                    name,
+                    Some(&ExpiryRule { field: ENDS.to_owned(), after_seconds: 0, even_with_questions: false }),
+                )
+                .await?;
         }
         if is_restoring { client.end_restore(name, None).await } else { Ok(()) }
     }

@@ -3,7 +3,7 @@
 //!
 //! **A write that takes a detour has the effect of a direct sync, or it waits for a person.** So [`rebase`] builds a temporary document
 //! from the base, adds the present values with their real times (`others.rs`), and runs the original write concurrently through the
-//! ordinary engine (`temporary.rs`). `tests/convergence/detours.rs` compares each detour with the direct route.
+//! ordinary engine (`temporary.rs`). `tests/convergence/detours/` compares each detour with the direct route.
 //!
 //! Invariant: when a person retries or applies a patch, its base supplies no content to a document that exists or has existed.
 

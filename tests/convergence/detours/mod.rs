@@ -22,7 +22,7 @@ use skerry_model::engine::Write;
 use skerry_model::request::Address;
 use skerry_tests::edge::Edge;
 
-use self::order::{Action, Edit, Form, edit};
+use self::order::{Edit, Form, edit};
 use crate::world::{World, bundled};
 
 const STOCK: &str = "plugin:stock";
@@ -305,53 +305,4 @@ proptest! {
     fn a_detour_has_the_effect_of_a_direct_sync(case in case()) {
         case.check();
     }
-}
-
-#[test]
-#[ignore = "scratch"]
-fn survey() {
-    use proptest::strategy::ValueTree as _;
-    let mut runner = proptest::test_runner::TestRunner::new(config());
-    std::panic::set_hook(Box::new(|_| {}));
-    for _ in 0..config().cases {
-        let mut tree = case().new_tree(&mut runner).unwrap();
-        let fails = |case: &Case| {
-            std::panic::catch_unwind(|| case.check())
-                .err()
-                .map(|it| it.downcast_ref::<String>().cloned().unwrap_or_default())
-        };
-        let mut case = tree.current();
-        let _ = tree.simplify();
-        let Some(mut why) = fails(&case) else { continue };
-        loop {
-            let mut smaller = Vec::new();
-            for at in 0..case.own.len() {
-                let mut it = case.clone();
-                it.own.remove(at);
-                it.earlier.remove(at);
-                smaller.push(it);
-            }
-            for at in 0..case.others.len() {
-                let mut it = case.clone();
-                it.others.remove(at);
-                it.earlier.iter_mut().for_each(|n| *n -= usize::from(*n > at));
-                smaller.push(it);
-            }
-            let Some((next, reason)) = smaller.into_iter().find_map(|it| fails(&it).map(|why| (it, why))) else {
-                break;
-            };
-            (case, why) = (next, reason);
-        }
-        let short = |edits: &[Edit]| format!("{:?}", Vec::from_iter(edits.iter().map(|it| (it.action, it.form))));
-        println!(
-            "CASE {} {:?} own={} others={} earlier={:?} || {}",
-            case.policy,
-            case.detour,
-            short(&case.own),
-            short(&case.others),
-            case.earlier,
-            why.replace('\n', " ")
-        );
-    }
-    let _ = Action::Sell;
 }

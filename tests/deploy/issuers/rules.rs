@@ -185,6 +185,28 @@ fn an_edge_hears_the_sentence_at_once_and_the_core_decides() {
 }
 
 #[test]
+fn a_forbidden_price_is_refused_although_it_would_lose_in_a_new_epoch() {
+    let (core, provider) = judging(1, &["--may", "write", "--may", "role:{roles}"]);
+    ["1", "2"].into_iter().for_each(|key| drop(put(&core, "orders", key, &json!({ "price": 1, "note": "" }))));
+    let ann = open(&core, "ann", &provider.token(json!({ "roles": "office" })));
+    ann.inner().set_online(false);
+    patch(&ann, "1", json!({ "price": 2, "done": true })).unwrap();
+    patch(&ann, "2", json!({ "note": "early", "done": true })).unwrap();
+    let later = json!({ "price": 3, "note": "late" });
+    for key in ["1", "2"] {
+        put(&core, "orders", key, &later);
+        core.operator(&["erase", "orders", key, "--history", "--yes"]).unwrap();
+    }
+    ann.set_token(&provider.token(json!({}))).unwrap();
+    sync_edge(&ann);
+    assert_eq!(stored(&core, "orders", "1"), later);
+    assert_eq!(stored(&core, "orders", "2"), json!({ "price": 3, "note": "late", "done": true }));
+    let stranded = core.runtime.block_on(ann.inner().stranded(None, 10)).unwrap();
+    assert_eq!(stranded.len(), 1);
+    contains(&stranded[0].refusal.detail, "Only the office sets prices.");
+}
+
+#[test]
 fn a_dry_run_names_the_writes_that_a_rule_would_have_refused() {
     let (core, provider) = start(1, &["--may", "write", "--may", "role:{roles}"]);
     for (user, key, price) in [("office", "1", 1), ("ann", "1", 2), ("office", "2", 3)] {

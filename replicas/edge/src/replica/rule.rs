@@ -6,6 +6,7 @@ use std::sync::Arc;
 use skerry_channel::authority::Signature;
 use skerry_channel::envelope::Rules;
 use skerry_model::document::View;
+use skerry_model::policy::Resolver;
 use skerry_model::problem::ProblemKind;
 use skerry_model::rule::RuleCheck;
 use skerry_model::{CatalogVersion, CollectionName, DocumentKey};
@@ -34,15 +35,32 @@ impl Replica {
         before: Option<&View>,
         after: Option<&View>,
     ) -> Answer<()> {
-        let Some((rules, rule)) = self.known.rules.as_ref().zip(self.known.rule(collection)) else { return Ok(()) };
+        self.write_rule(collection).and_then(|rule| rule.verdict(key, before, after)).unwrap_or(Ok(()))
+    }
+
+    /// `None` if the collection has no rule.
+    pub(super) fn write_rule(&self, collection: &CollectionName) -> Option<KnownRule> {
+        let (rules, rule) = self.known.rules.as_ref().zip(self.known.rule(collection))?;
         let component = || self.stored_component(&rule.digest).ok().flatten();
         let plugin = self.resolvers.under(&rule.profile).resolver(rule.digest, &component).ok();
-        let Some(rule) = plugin.as_ref().and_then(|plugin| plugin.rule()) else { return Ok(()) };
-        let writer = rules.writer.as_str();
-        let roles = Signature::decode(&rules.writer).map(|signature| signature.roles()).unwrap_or_default();
+        Some(KnownRule { rules: Arc::clone(rules), plugin })
+    }
+}
+
+pub(super) struct KnownRule {
+    rules: Arc<Rules>,
+    plugin: Option<Arc<dyn Resolver>>,
+}
+
+impl KnownRule {
+    /// `None` if the rule cannot run here.
+    pub(super) fn verdict(&self, key: &DocumentKey, before: Option<&View>, after: Option<&View>) -> Option<Answer<()>> {
+        let rule = self.plugin.as_ref()?.rule()?;
+        let writer = self.rules.writer.as_str();
+        let roles = Signature::decode(&self.rules.writer).map(|signature| signature.roles()).unwrap_or_default();
         match (RuleCheck { rule, key: key.as_str(), writer, roles }).check(before, after) {
-            Err(problem) if problem.kind == ProblemKind::Unavailable => Ok(()),
-            verdict => verdict,
+            Err(problem) if problem.kind == ProblemKind::Unavailable => None,
+            verdict => Some(verdict),
         }
     }
 }

@@ -15,6 +15,7 @@ use crate::keys::outbox::{Operation, OutboxEntry};
 use crate::limits::WHOLE_BASE_BYTES_MAX;
 use crate::replica::decider::Decider;
 use crate::replica::document::{EvaluatedView, object};
+use crate::replica::rule::KnownRule;
 use crate::replica::write::{candidates, json};
 use crate::replica::{Answer, Replica};
 
@@ -48,6 +49,7 @@ pub(super) struct PresentVersion<'a> {
     text: &'a [String],
     engine: &'a dyn Engine,
     decider: Decider,
+    rule: Option<KnownRule>,
     pub(super) view: Option<View>,
     is_decided: bool,
     has_legacy_core: bool,
@@ -70,6 +72,7 @@ impl Replica {
             text: &collection.text,
             engine,
             decider: self.decider(collection),
+            rule: self.write_rule(&collection.name),
             view,
             is_decided,
             has_legacy_core: self.identity.has_legacy_core(),
@@ -120,8 +123,7 @@ impl PresentVersion<'_> {
         let present = Present {
             content: content.as_ref(),
             deleted: None,
-            // Such a core takes no list of losers, so a write that lost would vanish.
-            history: Some(&*json).filter(|_| !self.has_legacy_core),
+            history: Some(&*json).filter(|_| mode == Mode::Automatic && self.may_lose(&late)),
             engine: self.engine,
             chooser: self.decider.chooser(self.key),
             text: self.text,
@@ -129,6 +131,18 @@ impl PresentVersion<'_> {
         let Some(rebased) = rebase(&late, &present, mode)? else { return kept(None) };
         let context = WriteContext { seen: content.as_ref(), ..*context };
         kept(json.apply_rebased(&rebased, &context, basis, self.now_ms)?)
+    }
+
+    /// Whether a write may lose against later values. Otherwise it counts as the latest one, so that the core sees all its values.
+    ///
+    /// A legacy core takes no list of losers, so a value that lost would vanish. And no core asks the write rule about such a value.
+    fn may_lose(&self, late: &LateWrite<'_>) -> bool {
+        let allows = |rule: &KnownRule| {
+            let before = View::of(late.seen).ok()?;
+            let after = late.forced_on(late.seen, self.engine).ok()?.view;
+            rule.verdict(self.key, Some(&before), after.as_ref())?.ok()
+        };
+        !self.has_legacy_core && self.rule.as_ref().is_none_or(|rule| allows(rule).is_some())
     }
 
     /// `None` if the change has no base to merge against.

@@ -224,7 +224,9 @@ pub(super) struct NamingWrite<'a> {
 impl WriteRights<'_> {
     fn checks_files(self) -> bool {
         let catalog = &self.context.catalog;
-        self.checks.scope.is_by_content() && catalog.format >= Format::CUSTODY && catalog.file_store().is_some()
+        // A cluster gets its default store with the first upload, but a linked cluster may have files already.
+        let may_have_files = catalog.file_store().is_some() || self.collection.shared().is_some();
+        self.checks.scope.is_by_content() && catalog.format >= Format::CUSTODY && may_have_files
     }
 
     /// Whether a first version has names that only [`Self::check_files`] can judge. A linked cluster may have the document already.

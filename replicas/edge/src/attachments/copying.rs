@@ -57,7 +57,7 @@ impl Files {
         }
         let mut for_core = Vec::new();
         for CopyRequest { file, .. } in unsent {
-            match !self.lacks(&file) || self.copy_here(&file).await {
+            match self.keep_as_own(&file).await || self.copy_here(&file).await {
                 true => self.store_copy_request(file, None).await?,
                 false => for_core.push(file),
             }
@@ -110,6 +110,19 @@ impl Files {
     /// A file that is arriving may be a copy that is under way, or that a crash has interrupted.
     fn lacks(&self, file: &FileId) -> bool {
         self.entry(file).is_none_or(|entry| entry.row.state == FileState::Arriving)
+    }
+
+    /// Makes sure that the edge uploads the document's file, if it has all parts. A restored core may lack a file that came from it.
+    async fn keep_as_own(&self, file: &FileId) -> bool {
+        let Some(held) = self.hold(file).await else { return false };
+        match held.entry.row.state {
+            FileState::Unsent | FileState::Sent(_) => true,
+            FileState::Arriving => false,
+            FileState::Partial | FileState::Cached => {
+                self.missing_parts(&held).await.is_ok_and(|missing| missing.is_empty())
+                    && self.complete(&held, FileState::Unsent).await.is_ok()
+            }
+        }
     }
 
     /// Attaches the bytes that another document has at this edge. Returns whether it did.

@@ -29,7 +29,7 @@ pub(super) fn restored(cluster: &Cluster, url: &str, at: &str, options: &[&str])
     (serve(&folder, &http_address, &node_address), format!("http://{http_address}"))
 }
 
-fn serve(folder: &Path, http_address: &str, node_address: &str) -> Process {
+pub(super) fn serve(folder: &Path, http_address: &str, node_address: &str) -> Process {
     let data = folder.to_str().unwrap();
     let arguments = ["serve", "--data", data, "--http", http_address, "--node-addr", node_address];
     let node = Process::start(BINARIES.skerry, &arguments.map(str::to_owned));
@@ -266,6 +266,34 @@ fn a_lost_segment_is_reported_to_the_cluster() {
     lost.for_each(|object| std::fs::remove_file(object).unwrap());
     cluster.cli(&["backup", "verify"]).unwrap_err();
     assert_eq!(objects(&cluster, "*/refused").len(), 1);
+}
+
+#[test]
+fn a_restore_point_shows_that_the_end_of_the_log_is_lost() {
+    let (mut cluster, url) = archived_node();
+    assert_eq!(write(&cluster.url(0), "PUT", "items", "b", &json!({})), 201);
+    cluster.cli(&["restore-point", "create", "late"]).unwrap();
+    cluster.kill(0);
+    std::fs::remove_dir_all(objects(&cluster, "*/log").pop().unwrap()).unwrap();
+    let data = cluster.folder().join("short");
+    let restore = |at: &str| cluster.cli(&["restore", "--from", &url, "--at", at, "--data", data.to_str().unwrap()]);
+    for at in ["end", "late"] {
+        let refused = restore(at).unwrap_err();
+        assert!(refused.contains("has lost the log") && refused.contains("restore point late"), "{refused}");
+    }
+    let refused = restore("end").unwrap_err();
+    restore(refused.trim().rsplit(' ').next().unwrap()).unwrap();
+}
+
+#[test]
+fn a_new_backup_is_refused_if_its_url_would_cut_the_folder_short() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    let back_up = |name: &str| {
+        cluster.cli(&["backup", "create", "--to", &format!("file://{}/{name}", cluster.folder().display())])
+    };
+    assert!(back_up("job#1").unwrap_err().contains("write # as %23"));
+    back_up("job%231").unwrap();
+    assert!(cluster.folder().join("job#1").is_dir() && !cluster.folder().join("job").exists());
 }
 
 /// The store is put back to an older copy of itself.

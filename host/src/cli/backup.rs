@@ -190,6 +190,7 @@ impl Backup {
             }
             Self::List(source) if source.from.is_some() => {
                 let all = patiently("listing", source.archives(client)).await?;
+                all.iter().filter_map(restore::lost_end).for_each(|loss| output.warn(&loss));
                 Ok(output.show(&all.iter().map(Line::of).collect::<Vec<_>>(), |lines| lines_of(lines))?)
             }
             Self::List(_) => {

@@ -70,6 +70,20 @@ fn a_single_backup_keeps_its_files_and_the_next_one_copies_only_new_ones() {
 }
 
 #[test]
+fn a_backup_that_has_lost_its_description_still_supplies_its_files() {
+    let (mut cluster, core) = single_node(&[]);
+    let file = Sample::new(cluster.folder(), 100);
+    let (backups, folder) = place(&cluster, "backups");
+    file.attach(&core, "1");
+    cluster.cli(&["backup", "create", "--to", &backups]).unwrap();
+    destroy(&mut cluster);
+    let of_cluster = folder.read_dir().unwrap().next().unwrap().unwrap().path();
+    std::fs::remove_file(of_cluster.join("about")).unwrap();
+    let (_copy, copy) = restored(&cluster, &backups, "end", &["--copy"]);
+    assert_eq!(file.status(&copy, "orders/1"), 200);
+}
+
+#[test]
 fn damage_in_a_backup_is_named_although_the_store_is_sound() {
     let (cluster, core) = single_node(&[]);
     let [damaged, sound] = [100, 200].map(|size| Sample::new(cluster.folder(), size));

@@ -160,6 +160,20 @@ fn files_of_an_offline_edge_reach_a_cluster_and_further_edges() {
 }
 
 #[test]
+fn a_download_leaves_a_private_file_private() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let (cluster, core) = single_node(&[]);
+    let sample = Sample::new(cluster.folder(), 100);
+    sample.attach(&core, "1");
+    let private = cluster.folder().join("private");
+    std::fs::write(&private, "old").unwrap();
+    std::fs::set_permissions(&private, std::fs::Permissions::from_mode(0o600)).unwrap();
+    cluster.cli(&["attachment", "orders", "1", "/photo", "--out", private.to_str().unwrap()]).unwrap();
+    assert_eq!(std::fs::read(&private).unwrap(), sample.bytes);
+    assert_eq!(private.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+}
+
+#[test]
 fn http_takes_whole_files_and_serves_ranges_as_downloads() {
     let (cluster, core) = single_node(&[]);
     let (edge, sample) = (Edge::start(&cluster, "edge"), Sample::new(cluster.folder(), MIB + 10));

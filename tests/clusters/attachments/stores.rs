@@ -1,8 +1,10 @@
 //! Moves of the store, and the changes of a cluster that must account for its files.
 
 use skerry_tests::cities::city;
+use skerry_tests::processes::free_port;
 
 use super::*;
+use crate::restore::serve;
 
 #[test]
 fn a_move_survives_a_kill_and_serves_meanwhile() {
@@ -33,6 +35,19 @@ fn another_url_of_the_store_is_no_former_store() {
     }
     let places = cluster.cli(&["backup", "places"]).unwrap();
     assert!(places.contains(&second) && !places.contains(&first), "{places}");
+}
+
+#[test]
+fn the_default_store_is_named_by_its_renamed_data_folder() {
+    let (mut cluster, core) = single_node(&[]);
+    Sample::new(cluster.folder(), 100).attach(&core, "1");
+    cluster.kill(0);
+    let (renamed, folder) = place(&cluster, "renamed");
+    std::fs::rename(cluster.data(0), &folder).unwrap();
+    let address = format!("127.0.0.1:{}", free_port());
+    let _node = serve(&folder, &address, &cluster.node_port(0).to_string());
+    let status = || cluster.cli_through(&format!("http://{address}"), &["attachments", "status"]).unwrap();
+    until("the new URL", || status().contains(&format!("{renamed}/attachments")).then_some(()));
 }
 
 #[test]

@@ -148,3 +148,42 @@ fn a_recovered_cluster_serves_at_once_and_deletes_after_its_takeover() {
     assert!(original.cluster.cli(&["erase", "status"]).unwrap().contains("attachments resume"));
     assert_eq!(original.samples[1].status(&url, "orders/1"), 200);
 }
+
+/// Restores a single backup in the place of a lost node, and starts that node.
+fn revive(cluster: &mut Cluster, backups: &str) {
+    destroy(cluster);
+    let data = cluster.data(0).display().to_string();
+    let http = cluster.url(0).replace("http://", "");
+    let node = cluster.node_port(0).to_string();
+    let places = ["--data", &data, "--http", &http, "--node-addr", &node];
+    cluster.cli(&[&["restore", "--from", backups, "--at", "end"][..], &places].concat()).unwrap();
+    cluster.start_node(0);
+    cluster.ready();
+}
+
+#[test]
+fn an_edge_uploads_a_copied_file_that_a_restored_core_has_lost() {
+    let (mut cluster, core) = single_node(&[]);
+    let sample = Sample::new(cluster.folder(), 100);
+    let (backups, _) = place(&cluster, "backups");
+    cluster.cli(&["backup", "create", "--to", &backups]).unwrap();
+    sample.attach(&core, "source");
+    let edge = Edge::start(&cluster, "van");
+    assert_eq!(write(&edge.url(), "PUT", "orders", "copy", &json!({ "photo": sample.name })), 201);
+    edge.synced();
+    sample.arrives(&edge.url(), "orders/copy");
+    revive(&mut cluster, &backups);
+    sample.arrives(&core, "orders/copy");
+}
+
+#[test]
+fn a_restored_cluster_knows_that_its_backup_repeats_an_erasure() {
+    let (mut cluster, core) = single_node(&[]);
+    let (backups, _) = place(&cluster, "backups");
+    assert_eq!(write(&core, "PUT", "orders", "1", &json!({})), 201);
+    cluster.cli(&["backup", "create", "--to", &backups]).unwrap();
+    cluster.cli(&["erase", "orders", "1", "--yes"]).unwrap();
+    revive(&mut cluster, &backups);
+    let status = cluster.cli(&["erase", "status", "orders", "1"]).unwrap();
+    assert!(status.contains("A restore erases whole documents again"), "{status}");
+}

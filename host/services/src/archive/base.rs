@@ -45,7 +45,7 @@ pub enum Error {
     Aborted,
     #[error("{object} has another content than the backup's manifest says")]
     Changed { object: String },
-    #[error("cannot decompress {object}: {source}")]
+    #[error("the object {object} of the backup is damaged: {source}")]
     Compression { object: String, source: std::io::Error },
     #[error("the manifest {object} has the format {format}: use a newer version of skerry")]
     Format { object: String, format: u32 },

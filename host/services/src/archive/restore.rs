@@ -242,6 +242,8 @@ impl Archive {
     }
 
     async fn open(store: &Store, line: Line) -> Result<Self, Error> {
+        // A restore point is stored after its log, so it is listed before.
+        let points = restore_points(store, line).await?;
         let bases = base::all(store, line).await?;
         let shards = bases.first().map_or(0, |base| base.shards.len());
         let (mut logs, mut log_bytes) = (Vec::new(), 0);
@@ -250,7 +252,6 @@ impl Archive {
             logs.push(log);
             log_bytes += bytes;
         }
-        let points = restore_points(store, line).await?;
         Ok(Self { store: store.clone(), line, bases, logs, log_bytes, points })
     }
 
@@ -305,6 +306,14 @@ impl Archive {
             Err(route::Error::TooLate { last } | route::Error::Gap { last, .. }) => Some(last),
             _ => None,
         }
+    }
+
+    /// A restore point behind the last segments, which proves that the end of the log is lost.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn point_after_end(&self) -> Option<&RestorePoint> {
+        let last = route::find(&self.bases, &self.logs, None).ok()?.last;
+        self.points.iter().rfind(|point| point.scn > last)
     }
 
     /// Says why the SCN of a time does not separate the earlier writes from the later ones. `None` if it does.

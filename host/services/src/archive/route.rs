@@ -9,7 +9,10 @@ use super::names::SegmentName;
 /// Why a moment cannot be restored.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("the archive has no complete base backup yet: try again in a few minutes")]
+    #[error(
+        "the archive has no complete base backup: check that the URL ends before the folder with the cluster's id. A new \
+         archive gets its first backup within minutes"
+    )]
     NoBase,
     #[error("the archive begins later, at SCN {first}")]
     TooEarly { first: Scn },

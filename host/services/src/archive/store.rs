@@ -24,10 +24,13 @@ use crate::archive::limits::{
     STORE_TIMEOUT, STORE_TIMEOUT_RETRIES,
 };
 
+/// The path of a URL ends before these characters.
+const PATH_ENDS: [char; 2] = ['#', '?'];
+
 /// Why a store cannot be used. Nothing is lost: the cluster keeps what it has not archived yet.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{url:?} is not the URL of a store: use file:///FOLDER or s3://BUCKET/FOLDER")]
+    #[error("{url:?} is not the URL of a store: use file:///FOLDER or s3://BUCKET/FOLDER{}", escaping_advice(url))]
     Url { url: String },
     #[error("cannot create the folder {} for the archive: {source}", path.display())]
     Folder { path: PathBuf, source: std::io::Error },
@@ -52,6 +55,10 @@ pub enum Error {
     TooLarge { object: String },
     #[error(transparent)]
     Encryption(#[from] encryption::Error),
+}
+
+fn escaping_advice(url: &str) -> &'static str {
+    if url.contains(PATH_ENDS) { ", and write # as %23 and ? as %3F" } else { "" }
 }
 
 /// Opens the store behind a URL. A simulation opens one in memory.
@@ -83,6 +90,8 @@ impl Stores for SystemStores {
         let open = |source| Error::Open { url: url.to_owned(), source };
         let parsed = Url::parse(url).map_err(|_| refused())?;
         match parsed.scheme() {
+            // Earlier releases have ignored the rest, so their stores must still open.
+            _ if is_new && url.contains(PATH_ENDS) => Err(refused()),
             "file" => {
                 let path = parsed.to_file_path().map_err(|()| refused())?;
                 if is_new {

@@ -70,11 +70,15 @@ impl AttachmentService {
         self.node.maintain(Duty::MoveFiles, POLL, move || Moving { service: service.clone(), pass: None })
     }
 
-    /// A default store of format 16 does not say which node has it.
+    /// A default store of format 16 does not say which node has it. Its URL is outdated once the data folder was renamed.
     async fn note_holder(&self, setting: &FileStore) -> Answer<()> {
-        let is_unknown = setting.holder.is_none_or(|node| !self.node.members_now().contains_key(&node));
-        if setting.is_default && !setting.is_foreign && is_unknown && self.probe(setting).await.is_ok() {
-            self.node.take_step(SettingStep::SetHolder(self.node.id()).into(), &Conditions::default()).await?;
+        let node = self.node.id();
+        let url = self.archive.own_file_folder().unwrap_or_else(|| setting.url.clone());
+        let is_unknown = setting.holder.is_none_or(|holder| !self.node.members_now().contains_key(&holder));
+        let is_renamed = setting.holder == Some(node) && setting.url != url;
+        if setting.is_default && !setting.is_foreign && (is_unknown || is_renamed) && self.probe(setting).await.is_ok()
+        {
+            self.node.take_step(SettingStep::SetHolder { node, url }.into(), &Conditions::default()).await?;
         }
         Ok(())
     }

@@ -390,7 +390,7 @@ impl Holder<'_> {
         Err(unavailable("other requests keep changing the file: try again"))
     }
 
-    /// Whoever has a file, or may read it whatever its document says, could also write its name.
+    /// A supplier of the file, or a client with the right to its document's key, could write the name itself.
     fn may_vouch(&self, supply: Supply<'_>, row: &StoredFile) -> bool {
         let (Supply::Bytes(writer) | Supply::List(Some(writer))) = supply else { return false };
         let is_privileged = matches!(self.sender, FileUser::Client(_)) && has_key(&self.sender.scope(), &self.at);

@@ -114,8 +114,10 @@ impl LifecycleService {
     async fn fate_in(&self, backups: &FileFolder, listed: &Listed) -> Result<&'static str, Problem> {
         for shard in self.node.shards() {
             let is_here = |(at, _): &&(Address, Erasure)| self.node.shard_of(&at.collection, &at.key).id == shard.id;
-            if let Some((_, last)) = listed.iter().rfind(is_here)
+            let of_shard = Vec::from_iter(listed.iter().filter(is_here));
+            if let Some((_, last)) = of_shard.last()
                 && !self.archive.has_markers(backups, shard, last.version).await?
+                && !self.archive.has_inherited_markers(backups, shard, &of_shard).await?
             {
                 return Ok(match self.archive.gives_markers_to(backups).await? {
                     true => "They have no marker yet, so a restore brings it back",

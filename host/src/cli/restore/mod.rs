@@ -136,6 +136,8 @@ pub(super) enum Error {
     Moment(#[from] moment::Error),
     #[error("{0}")]
     Misdated(String),
+    #[error("{0}")]
+    LostEnd(String),
     #[error("{0:?} is not the ETag of a version: see skerry history --json, or name an SCN with --at")]
     ETag(String),
     #[error("the cluster is running: restore a copy with --copy, or stop all its nodes first")]
@@ -266,11 +268,14 @@ impl Restore {
     ) -> Result<Restoration, Error> {
         let archives = self.source.archives(client).await?;
         // The newest one may be a forgotten practice restore. The archive cannot tell an idle cluster from one that has ended.
-        let ends: Vec<_> = archives.iter().filter_map(|it| Some((it.timeline(), it.last()?))).collect();
+        let ends: Vec<_> = archives.iter().filter_map(|it| Some((it, it.last()?))).collect();
         if *moment == MomentText::End && ends.len() > 1 {
-            let ends: Vec<_> =
-                ends.into_iter().map(|(timeline, last)| format!("{timeline} ends at {}", utc_of(last))).collect();
-            return Err(Error::SeveralEnds(ends.join(", ")));
+            let mut described = Vec::new();
+            for (archive, last) in ends {
+                let practice = if archive.is_practice().await? { " (a practice restore)" } else { "" };
+                described.push(format!("{} ends at {}{practice}", archive.timeline(), utc_of(last)));
+            }
+            return Err(Error::SeveralEnds(described.join(", ")));
         }
         let job = self.source.job(client, folder, target, files).await?;
         let job = Job { accepts_incomplete_erasures: self.accept_incomplete_erasures, ..job };
@@ -539,6 +544,20 @@ fn warn_about(
     warn_of_lacking("the restored cluster", &files.lacking, files.lacking_count, output);
 }
 
+/// Says so if an archive has lost the end of its log.
+pub(super) fn lost_end(archive: &Archive) -> Option<String> {
+    let point = archive.point_after_end()?;
+    let last = archive.last()?;
+    Some(format!(
+        "the archive has lost the log of timeline {} between {} and its restore point {} ({}): the last moment that can be restored is \
+         --at {last}",
+        archive.timeline(),
+        utc_of(last),
+        point.name,
+        utc_of(point.scn)
+    ))
+}
+
 /// Finds the timeline and the SCN of a moment, and tells them to the operator.
 fn choose(mut all: Vec<Archive>, moment: &MomentText, output: Output) -> Result<(Archive, Option<Scn>), Error> {
     if let MomentText::Scn(Some(timeline), scn) = *moment {
@@ -555,6 +574,11 @@ fn choose(mut all: Vec<Archive>, moment: &MomentText, output: Output) -> Result<
         && let Some(reason) = archive.misdating(asked, SystemClock.now_ms())
     {
         return Err(Error::Misdated(reason));
+    }
+    if to.is_none_or(|to| Some(to) > archive.last())
+        && let Some(loss) = lost_end(&archive)
+    {
+        return Err(Error::LostEnd(loss));
     }
     if timelines > 1 {
         let timeline = archive.timeline();

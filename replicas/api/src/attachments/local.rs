@@ -80,7 +80,8 @@ impl State {
     }
 
     fn offer(&mut self, name: &Attachment, list: PartList) -> io::Result<Vec<usize>> {
-        if let Ok(present) = self.path.metadata() {
+        let present = self.path.metadata().ok();
+        if let Some(present) = &present {
             if !present.is_file() {
                 return Err(io::Error::other("it is not a regular file"));
             }
@@ -96,6 +97,12 @@ impl State {
             rustix::fs::OFlags::NOFOLLOW.bits().cast_signed(),
         );
         let file = options.read(true).write(true).create(true).truncate(false).open(&unfinished)?;
+        // A private file stays private. Its owner must be able to resume the download.
+        #[cfg(unix)]
+        if let Some(present) = present {
+            use std::os::unix::fs::PermissionsExt as _;
+            file.set_permissions(std::fs::Permissions::from_mode((present.permissions().mode() & 0o777) | 0o600))?;
+        }
         file.set_len(file.metadata()?.len().min(name.size()))?;
         let missing = missing(&file, name, &list)?;
         if missing.is_empty() {

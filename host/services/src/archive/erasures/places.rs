@@ -8,7 +8,7 @@ use futures::future::{BoxFuture, join_all};
 use futures::{StreamExt as _, stream};
 use skerry_api::attachments::Answer;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::request::Conditions;
+use skerry_model::request::{Address, Conditions};
 use skerry_model::{Scn, Timeline, VersionId};
 use tokio::time::{Instant, timeout};
 
@@ -18,12 +18,14 @@ use crate::archive::files::FileFolder;
 use crate::archive::limits::{ARCHIVE_PAUSE, FILE_PASS_EVERY, PLACE_RETRY_PAUSE, PLACE_TIMEOUT, PLACES_AT_ONCE};
 use crate::archive::names::Line;
 use crate::archive::{ArchiveService, Error, base};
+use crate::evaluate::storage_problem;
 use crate::node::Shard;
 use crate::node::maintenance::{Duty, Job, Step};
 use crate::node::refused::Refused;
 use crate::shard::catalog::attachments::{FileSource, FileStore};
 use crate::shard::catalog::change::SettingStep;
 use crate::shard::catalog::custody::{Custody, CustodyStep, Place, Standing};
+use crate::shard::keys::erasure::{Erasure, ErasureScope};
 
 struct Delivering {
     service: ArchiveService,
@@ -180,6 +182,32 @@ impl ArchiveService {
     pub(crate) async fn has_markers(&self, backups: &FileFolder, shard: &Shard, version: VersionId) -> Answer<bool> {
         let folder = MarkerFolder { store: &backups.root, line: self.line(), shard: shard.id };
         Ok(backups.checked(folder.stored_up_to().await)? >= version)
+    }
+
+    /// Whether the ancestors of this timeline have left the markers of these erasures in the backups.
+    pub(crate) async fn has_inherited_markers(
+        &self,
+        backups: &FileFolder,
+        shard: &Shard,
+        erasures: &[&(Address, Erasure)],
+    ) -> Answer<bool> {
+        let lives = shard.state.lives().map_err(|error| storage_problem(&error))?;
+        let born = |erasure: &Erasure| lives.by_id(erasure.collection).map(|(_, life)| life.born);
+        let whole = erasures.iter().filter(|(_, erasure)| erasure.scope == ErasureScope::Document);
+        let mut unmarked = Vec::from_iter(whole.filter_map(|(at, erasure)| Some((at, born(erasure)?))));
+        let catalog = self.0.node.catalog_shard().state.catalog();
+        for folder in backups.checked(MarkerFolder::all(&backups.root, self.line().cluster, shard.id).await)? {
+            let timeline = folder.line.timeline;
+            if !catalog.custody().descends_from(timeline) || backups.checked(backups.notes().is_fork(timeline).await)? {
+                continue;
+            }
+            let mut reader = backups.checked(folder.reader().await)?;
+            while let Some(markers) = backups.checked(reader.next().await)? {
+                let times = BTreeMap::from_iter(markers.iter().map(|it| ((&it.collection, &it.key), it.scn)));
+                unmarked.retain(|(at, born)| times.get(&(&at.collection, &at.key)).is_none_or(|scn| scn < born));
+            }
+        }
+        Ok(unmarked.is_empty())
     }
 
     /// The SCN of the oldest base backup of any timeline in a folder.

@@ -120,15 +120,15 @@ impl FileRestore<'_> {
     }
 
     async fn open(&self, source: &FileSource) -> Answer<FileFolder> {
-        let folder = match source {
-            FileSource::Backups { url, cluster } => {
-                FileFolder::of_backups(self.options.stores.open(url, false).map_err(Error::from)?, url, *cluster)
+        let root = self.options.stores.open(source.url(), false).map_err(Error::from)?;
+        match source {
+            // The backup has supplied the rows, so it is the right folder even if it has lost its description.
+            FileSource::Backups { url, cluster } if *url == self.options.archive => {
+                Ok(FileFolder::of_backups(root, url, *cluster))
             }
-            FileSource::Store(store) => {
-                FileFolder::of_store(self.options.stores.open(&store.url, false).map_err(Error::from)?, store)
-            }
-        };
-        folder.check().await.map(|()| folder)
+            FileSource::Backups { url, cluster } => checked(FileFolder::of_backups(root, url, *cluster)).await,
+            FileSource::Store(store) => checked(FileFolder::of_store(root, store)).await,
+        }
     }
 
     /// Notes the files that no folder has. Returns whether the store lacks some that the others have.
@@ -214,6 +214,10 @@ impl FileRestore<'_> {
         }
         Ok(bytes)
     }
+}
+
+async fn checked(folder: FileFolder) -> Answer<FileFolder> {
+    folder.check().await.map(|()| folder)
 }
 
 /// A default store of the old cluster is not in the data folder of the new one.

@@ -45,7 +45,11 @@ pub enum SettingStep {
     /// The store at this URL has all files of its sources.
     EndMove(String),
     /// The default store is in the data folder of this node.
-    SetHolder(NodeId),
+    SetHolder {
+        node: NodeId,
+        /// The URL that the store has in the data folder of that node.
+        url: String,
+    },
     Custody(CustodyStep),
 }
 
@@ -96,7 +100,7 @@ impl SettingStep {
             Self::SetExpiry { .. } => row(Format::SELECTORS, "expiries", Refuse),
             // The files may have filled the disk.
             Self::SetFileStore(_) => row(Format::SELECTORS, "attachments", Allow),
-            Self::EndMove(_) | Self::SetHolder(_) => row(Format::CUSTODY, "moves of attachments", Allow),
+            Self::EndMove(_) | Self::SetHolder { .. } => row(Format::CUSTODY, "moves of attachments", Allow),
             Self::Together { .. } | Self::InheritErasures { .. } => {
                 row(Format::CUSTODY, "restores of all settings", Refuse)
             }
@@ -129,7 +133,7 @@ impl CatalogChange {
             Self::Setting(
                 SettingStep::SetFileStore(_)
                 | SettingStep::EndMove(_)
-                | SettingStep::SetHolder(_)
+                | SettingStep::SetHolder { .. }
                 | SettingStep::Custody(_),
             ) => None,
         }
@@ -191,9 +195,9 @@ impl Catalog {
             CatalogChange::Setting(SettingStep::EndMove(url)) => {
                 !self.file_store().filter(|store| store.url == *url).ok_or_else(store_has_changed)?.sources.is_empty()
             }
-            CatalogChange::Setting(SettingStep::SetHolder(node)) => {
-                self.file_store().is_some_and(|store| store.is_default && store.holder != Some(*node))
-            }
+            CatalogChange::Setting(SettingStep::SetHolder { node, url }) => self
+                .file_store()
+                .is_some_and(|store| store.is_default && (store.holder != Some(*node) || store.url != *url)),
             CatalogChange::Setting(SettingStep::Custody(step)) => self.check_custody_step(step),
             CatalogChange::Setting(SettingStep::InheritErasures { name, since }) => {
                 self.is_older_original(name, *since)
@@ -228,7 +232,10 @@ impl Catalog {
             SettingStep::SetExpiry { name, expiry } => next.set_expiry(name, expiry.as_ref()),
             SettingStep::SetFileStore(store) => next.set_file_store(store),
             SettingStep::EndMove(_) => next.file_store = self.file_store().map(FileStore::without_sources),
-            SettingStep::SetHolder(node) => next.file_store.iter_mut().for_each(|store| store.holder = Some(*node)),
+            SettingStep::SetHolder { node, url } => {
+                let held = |store: &FileStore| FileStore { holder: Some(*node), url: url.clone(), ..store.clone() };
+                next.file_store = self.file_store().map(held);
+            }
             SettingStep::Custody(step) => next.take_custody_step(step),
             SettingStep::InheritErasures { name, since } => next.set_original(name, *since),
             SettingStep::Together { name: _, parts } => {

@@ -31,7 +31,7 @@ use super::Crew;
 use super::company::{Company, HOURS, JOBS, OPERATOR, TEAMS, address, collection, json_in};
 use super::desk::{Desk, has_kind};
 use super::technicians::marks_of;
-use super::watch::content;
+use super::watch::{content, has_question};
 use crate::checkers::excuse::Excuse;
 use crate::checkers::jobs::files::names_in;
 use crate::checkers::jobs::rights::OFFICE;
@@ -426,7 +426,9 @@ fn unexpired_job(company: &Company, node: &Node) -> Option<String> {
             .and_then(|text| text.parse::<jiff::Timestamp>().ok())
             .is_some_and(|it| it.as_millisecond() < soon_ms)
     };
-    let job = company.keys().into_iter().map(|key| content(node, &address(JOBS, &key))).find(ends_soon)?;
+    let all = company.keys().into_iter().map(|key| address(JOBS, &key));
+    let may_expire = all.filter(|at| !(company.has(Feature::Questions) && has_question(node, at)));
+    let job = may_expire.map(|at| content(node, &at)).find(ends_soon)?;
     Some(format!("a job does not expire: {job}"))
 }
 

@@ -221,6 +221,13 @@ pub(super) fn content(node: &Node, at: &Address) -> Value {
     json_in(newest.and_then(|(_, newest)| newest.view).as_ref())
 }
 
+/// Whether a question about a job waits for a person.
+pub(super) fn has_question(node: &Node, at: &Address) -> bool {
+    let rows = node.shard_of(&at.collection, &at.key).state.store();
+    let newest = head(node, at).and_then(|(id, _)| read::newest(&rows, id, &at.key).ok()?);
+    newest.is_some_and(|(_, newest)| newest.version.conflict_count().waits())
+}
+
 /// A document as it is, or as it was before its delete. Null if the node has no content of it.
 pub(super) fn last_content(node: &Node, at: &Address) -> Value {
     let Some((id, head)) = head(node, at) else { return Value::Null };

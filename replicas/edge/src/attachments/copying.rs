@@ -4,6 +4,7 @@
 //! Otherwise it passes the request on to the core, which copies the file if the writer may read it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use skerry_api::attachments::{Answer, FileCall, FileId, Naming, copy};
 use skerry_api::tasks::sleep;
@@ -45,14 +46,14 @@ impl Files {
 
     /// Serves each request from this edge's files, or sends it to the core. A request that fails holds up no other.
     pub(super) async fn serve_copy_requests(self: &Arc<Self>, is_connected: bool) -> Answer<()> {
-        let mut aged_until_ms = self.copying.lock().await;
+        let _turn = self.copying.acquire().await;
         let now = self.now();
         let requests = self.edge.owner.run(|replica| replica.copy_requests()).await?;
         let is_sent = |request: &CopyRequest| request.sent_on.is_some() && request.sent_on == now.timeline;
         let (sent, unsent): (Vec<_>, Vec<_>) = requests.into_iter().partition(is_sent);
-        let ran_ms = now.counted_ms.saturating_sub(*aged_until_ms);
+        let ran_ms = now.counted_ms.saturating_sub(self.aged_until_ms.load(Ordering::Relaxed));
         if ran_ms >= RUNNING_STEP_MS {
-            *aged_until_ms = now.counted_ms;
+            self.aged_until_ms.store(now.counted_ms, Ordering::Relaxed);
             self.age(sent, ran_ms).await?;
         }
         let mut for_core = Vec::new();

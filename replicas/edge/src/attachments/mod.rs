@@ -22,6 +22,7 @@ mod remote;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use skerry_api::attachments::bodies::AttachmentStatus;
 use skerry_api::tasks::Instant;
@@ -78,8 +79,10 @@ pub(crate) struct Files {
     is_tidy: OnceCell<()>,
     /// One small and one large file are uploaded at a time.
     uploads: [Semaphore; 2],
-    /// Held while the requests for copies are served. Their running times are stored up to this reading of the monotonic clock.
-    copying: tokio::sync::Mutex<u64>,
+    /// Held while the requests for copies are served.
+    copying: Semaphore,
+    /// The running times of those requests are stored up to this reading of the monotonic clock.
+    aged_until_ms: AtomicU64,
     downloads: Pace,
 }
 
@@ -93,7 +96,8 @@ impl Files {
             index,
             is_tidy: OnceCell::new(),
             uploads: [1, 1].map(Semaphore::new),
-            copying: counted_ms.into(),
+            copying: Semaphore::new(1),
+            aged_until_ms: counted_ms.into(),
             downloads: Pace::in_background(PART_BYTES),
         });
         files.edge.owner.spawn(Arc::clone(&files).follow_copy_requests());

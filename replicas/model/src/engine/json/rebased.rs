@@ -16,7 +16,7 @@ impl JsonDocument {
     /// The listing has the time `listed_ms`. An earlier write of the same author that is rebased later does not end it.
     ///
     /// # Errors
-    /// The same as [`MergeDocument::apply`](crate::engine::MergeDocument::apply). The document must then not be used again.
+    /// The errors of [`MergeDocument::apply`](crate::engine::MergeDocument::apply). After one, the document must not be used again.
     #[doc(hidden)]
     pub fn apply_rebased(
         &mut self,

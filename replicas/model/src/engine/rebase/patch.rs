@@ -7,7 +7,7 @@ use crate::engine::Write;
 use crate::engine::json::same;
 
 /// The fields of a document that a merge patch names. A patch depends only on them, so they can stand for the whole
-/// document in a [`LateWrite`].
+/// document in a [`LateWrite`](super::LateWrite).
 #[must_use]
 pub fn named_fields(patch: &Map<String, Value>, document: &Map<String, Value>) -> Map<String, Value> {
     let named = |(name, wanted): (&String, &Value)| {

@@ -72,7 +72,7 @@ impl LateWrite<'_> {
     }
 
     /// Like [`Self::merged_with`]. Also returns the values that have lost without a resolver's decision, for
-    /// [`JsonDocument::list_losers`](super::json::JsonDocument::list_losers).
+    /// [`JsonDocument::list_losers`](crate::engine::json::JsonDocument::list_losers).
     ///
     /// # Errors
     /// The same as [`Self::merged_with`].

@@ -11,7 +11,9 @@ use skerry_model::request::Address;
 use skerry_model::{CollectionName, Nonce, Timeline};
 use tokio::sync::Semaphore;
 
-use super::limits::{ARRIVAL_PAUSE_MS_MAX, FILE_WEIGHT_MIN, NEW_FOR, RETRY_PAUSES, SMALL_FILE_BYTES_MAX, WANTED_MAX};
+use super::limits::{
+    ARRIVAL_PAUSE_MS_MAX, FILE_WEIGHT_MIN, NEW_FOR_MS, RETRY_PAUSES, SMALL_FILE_BYTES_MAX, WANTED_MAX,
+};
 use crate::keys::attachment::{FileState, StoredFile};
 use crate::limits::KEPT_MS;
 use crate::replica::attachments::Standing;
@@ -80,9 +82,7 @@ impl Entry {
 
     /// Whether a kept file may exceed the limit of the cache. The day counts by the wall clock, because a device may run rarely.
     fn is_new(&self, now: Now) -> bool {
-        self.is_kept(now)
-            && (now.ms < self.row.since_ms.saturating_add(KEPT_MS)
-                || self.written.is_some_and(|at| now.instant < at + NEW_FOR))
+        self.is_kept(now) && (now.ms < self.row.since_ms.saturating_add(KEPT_MS) || self.ran_ms(now) < NEW_FOR_MS)
     }
 
     const fn is_own(&self) -> bool {
@@ -259,6 +259,18 @@ mod tests {
             [0, 0, 2, 5]
         );
         assert_eq!(index.status(now).unsent, 2);
+    }
+
+    #[test]
+    fn a_restart_with_a_wrong_clock_evicts_no_file_that_was_just_sent() {
+        let file = FileId { at: Address::new("orders", "1").unwrap(), name: Attachment::LOWEST };
+        let row = StoredFile { file, list: PartList::default(), state: FileState::Sent(NEW), since_ms: 0, ran_ms: 0 };
+        let index = Index::of(vec![(Nonce::from_bytes([0; 16]), row)], 0);
+        let evicted = |counted_ms| {
+            let now = Now { instant: Instant::now(), ms: 400 * KEPT_MS, counted_ms, timeline: Some(NEW) };
+            index.beyond(0, &BTreeSet::new(), now).len()
+        };
+        assert_eq!([NEW_FOR_MS - 1, NEW_FOR_MS].map(evicted), [0, 1]);
     }
 
     #[test]

@@ -17,8 +17,8 @@ pub(super) const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 pub(super) const REVIEW_EVERY: Duration = Duration::from_secs(60 * 60);
 /// The shortest time between two such reviews.
 pub(super) const REVIEW_PAUSE_MIN: Duration = Duration::from_secs(5);
-/// A file counts as new for this long, whatever the clock does.
-pub(super) const NEW_FOR: Duration = Duration::from_secs(60 * 60);
+/// A file counts as new until the edge has run for this long, whatever the clock does.
+pub(super) const NEW_FOR_MS: u64 = 60 * 60 * 1000;
 /// On a full disk, a half-attached file may be evicted after this time without a further part.
 pub(super) const ARRIVAL_PAUSE_MS_MAX: u64 = 60_000;
 /// How often the core is asked whether the former documents of kept files are erased.

@@ -141,15 +141,33 @@ pub fn splices_between(seen: &Map<String, Value>, wanted: &Map<String, Value>, t
 /// Unlike a merge by lines, this brings back no text that `present` lacks. `None` if an edited text is missing somewhere.
 #[must_use]
 pub fn merged_by_character(
+    versions: [&Map<String, Value>; 2],
+    present: Map<String, Value>,
+    text: &[String],
+) -> Option<Map<String, Value>> {
+    merged_texts(versions, present, text, super::text::merge_characters)
+}
+
+/// Like [`merged_by_character`], but an inserted word splits no word of `present`.
+pub(crate) fn merged_between_words(
+    versions: [&Map<String, Value>; 2],
+    present: Map<String, Value>,
+    text: &[String],
+) -> Option<Map<String, Value>> {
+    merged_texts(versions, present, text, super::text::merge_between_words)
+}
+
+fn merged_texts(
     [seen, wanted]: [&Map<String, Value>; 2],
     mut present: Map<String, Value>,
     text: &[String],
+    merge: fn(&str, &str, &str) -> String,
 ) -> Option<Map<String, Value>> {
     for steps in BTreeSet::from_iter(text).into_iter().map(|path| document::steps(path)) {
         let [old, new] = [seen, wanted].map(|fields| text_at(fields, &steps));
         if old != new {
             let field = at(&mut present, &steps)?;
-            *field = super::text::merge_characters(old?, field.as_str()?, new?).into();
+            *field = merge(old?, field.as_str()?, new?).into();
         }
     }
     Some(present)
@@ -198,6 +216,16 @@ mod tests {
     #[test]
     fn the_text_between_two_edits_is_not_spliced() {
         assert_eq!(splices("öl and two ropes", "öle and two rope"), [(2, 0, "e".to_owned()), (16, 1, String::new())]);
+    }
+
+    #[test]
+    fn an_inserted_word_splits_no_word_of_a_rewritten_text() {
+        let [seen, typed, present] = ["pump-20x pump-16x ", "pump-20x pump-76x pump-16x ", "pump-576x "]
+            .map(|text| Map::from_iter([("body".to_owned(), text.into())]));
+        let merged = merged_between_words([&seen, &typed], present, &["/body".to_owned()]).unwrap();
+        let mut words = Vec::from_iter(merged["body"].as_str().unwrap().split_whitespace());
+        words.sort_unstable();
+        assert_eq!(words, ["pump-576x", "pump-76x"]);
     }
 
     #[test]

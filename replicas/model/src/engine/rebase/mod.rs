@@ -18,7 +18,7 @@ use self::patch::{patch_or_put, without_confirmations, without_unnamed_extras};
 #[doc(hidden)]
 pub use self::temporary::LateMerge;
 pub use self::temporary::{LateWrite, add_hidden_candidates, decided};
-use super::json::{JsonDocument, merged_by_character, spliced, splices_between};
+use super::json::{JsonDocument, merged_between_words, spliced, splices_between};
 use super::{Engine, Error, Viewed, Write};
 use crate::document;
 use crate::policy::Chooser;
@@ -98,11 +98,15 @@ pub fn rebase(late: &LateWrite<'_>, present: &Present<'_>, mode: Mode) -> Result
         }
         (Write::Operation(operation), content) => {
             let typed = spliced(operation, present.text, seen)?;
-            let merged = known.and_then(|known| merged_by_character([seen, &typed], known.clone(), present.text));
+            let merged = known.and_then(|known| merged_between_words([seen, &typed], known.clone(), present.text));
             match (merged, content) {
                 (None, _) if mode == Mode::Apply => return Err(cannot_apply("it edits a text that was removed since")),
-                (Some(merged), Some(content)) if !merges_documents => {
+                // A resolver would merge whole texts, and so bring back words that only the base has.
+                (Some(merged), Some(content)) if !merges_documents || mode != Mode::Automatic => {
                     return Ok(splices_between(content, &merged, present.text).map(|it| Write::Operation(it).into()));
+                }
+                (Some(merged), None) if let Some(deleted) = present.deleted => {
+                    return rebase(&LateWrite { write: &Write::Put(merged), seen: deleted, ..late }, present, mode);
                 }
                 _ => {}
             }

@@ -159,19 +159,37 @@ pub(super) fn without_other_lines([before, after]: &[String; 2], present: &str) 
 
 /// Merges as Automerge would: all insertions stay, and all removals count.
 pub(super) fn merge_characters(base: &str, earlier: &str, later: &str) -> String {
-    let [base, sides @ ..] = [base, earlier, later].map(|text| text.chars().collect::<Vec<_>>());
+    merge_edits(base, [earlier, later], false)
+}
+
+/// Like [`merge_characters`]. But the edits of `earlier` are only a guess, so a word of `later` is never put inside one of its words.
+pub(super) fn merge_between_words(base: &str, earlier: &str, later: &str) -> String {
+    merge_edits(base, [earlier, later], true)
+}
+
+fn merge_edits(base: &str, sides: [&str; 2], keeps_words: bool) -> String {
+    let base = Vec::from_iter(base.chars());
+    let sides = sides.map(|text| Vec::from_iter(text.chars()));
     let mut all = Vec::new();
     for side in &sides {
         all.extend(text_edits(&base, side).into_iter().map(|edit| (edit.old, &side[edit.new])));
     }
     all.sort_by_key(|(old, _)| (old.start, old.end));
-    let (mut text, mut done) = (String::new(), 0);
+    let mut text = Vec::new();
+    let mut done = 0;
     for (old, new) in all {
-        text.extend(base[done..done.max(old.start)].iter().chain(new));
+        text.extend(&base[done..done.max(old.start)]);
+        let is_word_in_removal =
+            old.is_empty() && old.start < done && new.last().is_some_and(|last| last.is_whitespace());
+        let would_split = is_word_in_removal && base.get(done).is_some_and(|next| !next.is_whitespace());
+        let at = match keeps_words && would_split {
+            true => text.iter().rposition(|letter: &char| letter.is_whitespace()).map_or(0, |space| space + 1),
+            false => text.len(),
+        };
+        text.splice(at..at, new.iter().copied());
         done = done.max(old.end);
     }
-    text.extend(&base[done..]);
-    text
+    text.iter().chain(&base[done..]).collect()
 }
 
 /// Whether two texts have the same lines with the same words, in any order.

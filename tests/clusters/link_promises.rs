@@ -97,7 +97,8 @@ fn tokens_of_one_name_share_their_keys_across_cities() {
 fn a_key_that_two_separated_cities_have_executed_is_listed() {
     let (mesh, urls) = mesh_with::<2>(&[("visitors", "counter")]);
     mesh.cut_off(&[0]);
-    urls.iter().for_each(|url| drop(pay(url, &[])));
+    let [in_berlin, in_munich] = urls.each_ref().map(|url| pay(url, &[]));
+    assert_ne!(in_berlin.etag, in_munich.etag, "the key has crossed a cut line");
     mesh.heal();
     let (_, entry) = until_stranded(&mesh);
     assert_eq!([&entry["kind"], &entry["collection"], &entry["key"]], ["repeated", "visitors", "door"]);

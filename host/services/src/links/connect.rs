@@ -9,7 +9,7 @@ use futures::future::{OptionFuture, join};
 use skerry_channel::pace::Pace;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{ClusterId, ShardId};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::message::{Answer, Call, Exchange, PROTOCOL, Question, ReplyBody, Request};
@@ -43,9 +43,11 @@ impl LinkService {
         self.until_linked().await;
         let mut running: BTreeMap<Task, AbortOnDropHandle<()>> = BTreeMap::new();
         let mut planned = None;
+        let mut progress = self.node.catalog_shard().state.watch();
         loop {
             let leads: Vec<_> = self.node.shards().iter().map(|shard| shard.raft.is_leader()).collect();
-            let present = Some((self.catalog().version, leads));
+            let version = self.catalog().version;
+            let present = Some((version, leads));
             // A task ends only if it panics.
             if planned != present || running.values().any(AbortOnDropHandle::is_finished) {
                 planned = present;
@@ -56,7 +58,8 @@ impl LinkService {
                     running.entry(task).or_insert_with_key(start);
                 }
             }
-            sleep(LINK_PAUSE_MIN).await;
+            // A paused or rerouted link must lose its connections at once. Leaders are only polled.
+            drop(timeout(LINK_PAUSE_MIN, progress.wait_for(|_| self.catalog().version != version)).await);
         }
     }
 

@@ -190,7 +190,9 @@ impl Backup {
             }
             Self::List(source) if source.from.is_some() => {
                 let all = patiently("listing", source.archives(client)).await?;
-                all.iter().filter_map(restore::lost_end).for_each(|loss| output.warn(&loss));
+                all.iter()
+                    .filter_map(restored::Archive::lost_end)
+                    .for_each(|lost| output.warn(&restore::lost_end(&lost)));
                 Ok(output.show(&all.iter().map(Line::of).collect::<Vec<_>>(), |lines| lines_of(lines))?)
             }
             Self::List(_) => {

@@ -184,8 +184,10 @@ impl ArchiveService {
     pub async fn back_up(&self, url: &str) -> Result<SingleBackup, Problem> {
         let store = self.claim(url).await?;
         let node = &self.0.node;
-        // A new or just upgraded cluster is about to raise its format. One with older nodes makes a backup as they do.
-        drop(node.await_format(Format::CUSTODY, "backups with files").await);
+        // A new or just upgraded cluster is about to raise its format. One with older nodes makes a backup without files.
+        if node.releases().values().all(|release| release.reads >= Format::CUSTODY) {
+            drop(node.await_format(Format::CUSTODY, "backups with files").await);
+        }
         // Logged first, so that no erasure misses the backup, and so that a cluster which is restored from it knows it.
         let has_files = node.newest_catalog().await?.format >= Format::CUSTODY;
         if has_files {

@@ -51,7 +51,7 @@ use crate::consensus::snapshot::{self, Generations};
 use crate::consensus::state_machine::{self, Parts, ShardState, StateMachine};
 use crate::env::executor::{Executor, Threads};
 use crate::lost_quorum::{self, Choices, Inheritance, Recovered, StoppedNode};
-use crate::shard::keys::clock::{is_ahead, misdated};
+use crate::shard::keys::clock::is_ahead;
 use crate::shard::keys::header;
 use crate::shard::live::LiveDocuments;
 use crate::shard::raft::{Command, Entry, LogId, NodeAddress};
@@ -178,6 +178,24 @@ pub struct Request {
     pub files: Option<FileOptions>,
     /// Whether the restore goes on although markers of erased documents are lost.
     pub accepts_incomplete_erasures: bool,
+}
+
+/// The segments between `last` and a later restore point are missing. Also the source of an [`Error::Apply`].
+#[doc(hidden)]
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("the archive has lost the log of timeline {timeline} between SCN {last} and its restore point {}", point.name)]
+pub struct LostEnd {
+    pub timeline: Timeline,
+    pub last: Scn,
+    pub point: RestorePoint,
+}
+
+impl LostEnd {
+    /// Whether a restore to this moment needs the lost part. `None` is the end of the archive.
+    #[must_use]
+    pub fn prevents(&self, to: Option<Scn>) -> bool {
+        to.is_none_or(|to| to > self.last)
+    }
 }
 
 /// The result of a restore.
@@ -308,22 +326,23 @@ impl Archive {
         }
     }
 
-    /// A restore point behind the last segments, which proves that the end of the log is lost.
+    /// The end of the log, if a restore point behind the last segments proves that it is lost.
     #[doc(hidden)]
     #[must_use]
-    pub fn point_after_end(&self) -> Option<&RestorePoint> {
+    pub fn lost_end(&self) -> Option<LostEnd> {
         let last = route::find(&self.bases, &self.logs, None).ok()?.last;
-        self.points.iter().rfind(|point| point.scn > last)
+        let point = self.points.iter().rfind(|point| point.scn > last)?;
+        Some(LostEnd { timeline: self.timeline(), last, point: point.clone() })
     }
 
-    /// Says why the SCN of a time does not separate the earlier writes from the later ones. `None` if it does.
+    /// The newest SCN, if a wrong clock keeps the SCN of a time from separating the earlier writes from the later ones.
     #[doc(hidden)]
     #[must_use]
-    pub fn misdating(&self, asked: Scn, now_ms: u64) -> Option<String> {
+    pub fn misdating(&self, asked: Scn, now_ms: u64) -> Option<Scn> {
         let last = self.last().filter(|last| is_ahead(*last, now_ms))?;
         let has_later_in_time =
             self.logs.iter().flatten().any(|segment| segment.scn >= asked && !is_ahead(segment.scn, now_ms));
-        (!has_later_in_time).then(|| misdated(asked, last))
+        (!has_later_in_time).then_some(last)
     }
 
     /// Finds the timeline that the cluster was on at a moment, and the SCN of the moment; `None` for the end.
@@ -446,6 +465,9 @@ impl Archive {
         environment: (&dyn Clock, &dyn Random),
         tell: impl Fn(Progress),
     ) -> Result<Restoration, Error> {
+        if let Some(lost) = self.lost_end().filter(|lost| lost.prevents(to)) {
+            return Err(Error::Apply { shard: ShardId::new(0), source: std::io::Error::other(lost) });
+        }
         let route = route::find(&self.bases, &self.logs, to)?;
         // All shards end at the same SCN. Otherwise a transaction could be there in part.
         let to = to.or(Some(route.last).filter(|_| route.logs.len() > 1));

@@ -90,7 +90,7 @@ impl Stores for SystemStores {
         let open = |source| Error::Open { url: url.to_owned(), source };
         let parsed = Url::parse(url).map_err(|_| refused())?;
         match parsed.scheme() {
-            // Earlier releases have ignored the rest, so their stores must still open.
+            // Earlier releases have ignored what follows a `#` or `?`, so their stores must still open.
             _ if is_new && url.contains(PATH_ENDS) => Err(refused()),
             "file" => {
                 let path = parsed.to_file_path().map_err(|()| refused())?;

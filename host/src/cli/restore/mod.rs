@@ -32,11 +32,13 @@ use super::serve::{self, HostPort};
 use crate::archive::encryption::{self, Key};
 use crate::archive::folder::UnfinishedFolder;
 use crate::archive::restore::{
-    self, Archive, FileOptions, FileUse, IncompleteErasures, Moment, Request, Restoration, SkippedErasures, Target,
+    self, Archive, FileOptions, FileUse, IncompleteErasures, LostEnd, Moment, Request, Restoration, SkippedErasures,
+    Target,
 };
 use crate::archive::route;
 use crate::archive::store::{self, NodeStores, Store, Stores, SystemStores};
 use crate::lost_quorum::Recovered;
+use crate::shard::keys::clock::misdated;
 use crate::shard::raft::NodeAddress;
 
 /// How long a node may take to show that the cluster runs.
@@ -134,10 +136,10 @@ pub(super) enum Error {
     Restore(Box<restore::Error>),
     #[error(transparent)]
     Moment(#[from] moment::Error),
-    #[error("{0}")]
-    Misdated(String),
-    #[error("{0}")]
-    LostEnd(String),
+    #[error("{}", misdated(*asked, *last))]
+    Misdated { asked: Scn, last: Scn },
+    #[error("{}", lost_end(.0))]
+    LostEnd(LostEnd),
     #[error("{0:?} is not the ETag of a version: see skerry history --json, or name an SCN with --at")]
     ETag(String),
     #[error("the cluster is running: restore a copy with --copy, or stop all its nodes first")]
@@ -544,18 +546,14 @@ fn warn_about(
     warn_of_lacking("the restored cluster", &files.lacking, files.lacking_count, output);
 }
 
-/// Says so if an archive has lost the end of its log.
-pub(super) fn lost_end(archive: &Archive) -> Option<String> {
-    let point = archive.point_after_end()?;
-    let last = archive.last()?;
-    Some(format!(
-        "the archive has lost the log of timeline {} between {} and its restore point {} ({}): the last moment that can be restored is \
-         --at {last}",
-        archive.timeline(),
-        utc_of(last),
+pub(super) fn lost_end(LostEnd { timeline, last, point }: &LostEnd) -> String {
+    format!(
+        "the archive has lost the log of timeline {timeline} between {} and its restore point {} ({}): the last moment that can be \
+         restored is --at {last}",
+        utc_of(*last),
         point.name,
         utc_of(point.scn)
-    ))
+    )
 }
 
 /// Finds the timeline and the SCN of a moment, and tells them to the operator.
@@ -571,14 +569,12 @@ fn choose(mut all: Vec<Archive>, moment: &MomentText, output: Output) -> Result<
     let timelines = all.len();
     let (archive, to) = Archive::at(all, &in_archive(moment))?;
     if let (MomentText::Time(_), Some(asked)) = (moment, to)
-        && let Some(reason) = archive.misdating(asked, SystemClock.now_ms())
+        && let Some(last) = archive.misdating(asked, SystemClock.now_ms())
     {
-        return Err(Error::Misdated(reason));
+        return Err(Error::Misdated { asked, last });
     }
-    if to.is_none_or(|to| Some(to) > archive.last())
-        && let Some(loss) = lost_end(&archive)
-    {
-        return Err(Error::LostEnd(loss));
+    if let Some(lost) = archive.lost_end().filter(|lost| lost.prevents(to)) {
+        return Err(Error::LostEnd(lost));
     }
     if timelines > 1 {
         let timeline = archive.timeline();

@@ -113,7 +113,8 @@ impl Files {
         self.entry(file).is_none_or(|entry| entry.row.state == FileState::Arriving)
     }
 
-    /// Makes sure that the edge uploads the document's file, if it has all parts. A restored core may lack a file that came from it.
+    /// Makes sure that the edge uploads the document's file, if it has all parts. After a restore, the core may lack even a file
+    /// that the edge has downloaded from it.
     async fn keep_as_own(&self, file: &FileId) -> bool {
         let Some(held) = self.hold(file).await else { return false };
         match held.entry.row.state {

@@ -202,7 +202,9 @@ impl ArchiveService {
                 continue;
             }
             let mut reader = backups.checked(folder.reader().await)?;
-            while let Some(markers) = backups.checked(reader.next().await)? {
+            while !unmarked.is_empty()
+                && let Some(markers) = backups.checked(reader.next().await)?
+            {
                 let times = BTreeMap::from_iter(markers.iter().map(|it| ((&it.collection, &it.key), it.scn)));
                 unmarked.retain(|(at, born)| times.get(&(&at.collection, &at.key)).is_none_or(|scn| scn < born));
             }

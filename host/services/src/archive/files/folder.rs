@@ -192,6 +192,12 @@ impl FileFolder {
             .ok_or_else(|| self.failure(&Error::Cluster(format!("it has no {about}{advice}"))))
     }
 
+    /// This folder, if it is still the one that was created.
+    pub(crate) async fn existing(self) -> Answer<Self> {
+        self.check().await?;
+        Ok(self)
+    }
+
     /// Creates the folder of a store.
     pub(crate) async fn create(&self) -> Answer<()> {
         let about = "Attachments of a Skerry cluster. See skerry attachments --help.\n";

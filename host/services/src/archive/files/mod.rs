@@ -172,8 +172,8 @@ impl ArchiveService {
     pub(crate) async fn find_file_store(&self, setting: &FileStore) -> Answer<FileFolder> {
         let own = self.own_file_folder().filter(|_| setting.is_default);
         let root = self.reconnect(own.as_ref().unwrap_or(&setting.url)).await;
-        let folder = FileFolder::of_store(root.map_err(|error| folder::store_failure(&setting.url, &error))?, setting);
-        folder.check().await.map(|()| folder)
+        let root = root.map_err(|error| folder::store_failure(&setting.url, &error))?;
+        FileFolder::of_store(root, setting).existing().await
     }
 
     pub(crate) async fn open_source(&self, source: &FileSource) -> Answer<FileFolder> {
@@ -181,8 +181,7 @@ impl ArchiveService {
             FileSource::Store(setting) => self.find_anywhere(setting).await,
             FileSource::Backups { url, cluster } => {
                 let root = self.reconnect(url).await.map_err(|error| folder::backups_failure(url, &error))?;
-                let folder = FileFolder::of_backups(root, url, *cluster);
-                folder.check().await.map(|()| folder)
+                FileFolder::of_backups(root, url, *cluster).existing().await
             }
         }
     }

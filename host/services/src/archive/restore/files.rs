@@ -126,8 +126,8 @@ impl FileRestore<'_> {
             FileSource::Backups { url, cluster } if *url == self.options.archive => {
                 Ok(FileFolder::of_backups(root, url, *cluster))
             }
-            FileSource::Backups { url, cluster } => checked(FileFolder::of_backups(root, url, *cluster)).await,
-            FileSource::Store(store) => checked(FileFolder::of_store(root, store)).await,
+            FileSource::Backups { url, cluster } => FileFolder::of_backups(root, url, *cluster).existing().await,
+            FileSource::Store(store) => FileFolder::of_store(root, store).existing().await,
         }
     }
 
@@ -214,10 +214,6 @@ impl FileRestore<'_> {
         }
         Ok(bytes)
     }
-}
-
-async fn checked(folder: FileFolder) -> Answer<FileFolder> {
-    folder.check().await.map(|()| folder)
 }
 
 /// A default store of the old cluster is not in the data folder of the new one.

@@ -24,7 +24,7 @@ pub struct Write {
     pub key: String,
     /// The document that the writer saw; `None` if the write creates it.
     pub before: Option<Document>,
-    /// The document that the write leaves; `None` if the write deletes it. It differs from `before`.
+    /// The document that the write leaves; `None` if the write deletes it. It equals `before` only in the answer to a question.
     pub after: Option<Document>,
     /// `ISSUER:SUBJECT` for a user. Otherwise `token NAME`, `edge NAME` or `operator`.
     #[serde(default)]

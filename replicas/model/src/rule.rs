@@ -29,9 +29,13 @@ use crate::compat::reason::{RULE_FAILED, without_reason};
 use crate::document::View;
 use crate::engine::Delta;
 use crate::engine::json::{JsonDocument, Transition};
+use crate::engine::rebase::without_template;
 use crate::limits::RULE_INPUT_BYTES_MAX;
 use crate::policy::{Chooser, PluginError};
 use crate::problem::{Outcome, Problem, ProblemKind};
+
+/// The role of each administrator.
+pub const ADMIN_ROLE: &str = "admin";
 
 /// What a component can be used for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -66,6 +70,8 @@ pub struct RuleCheck<'a> {
     pub key: &'a str,
     pub writer: &'a str,
     pub roles: Vec<String>,
+    /// Of the collection.
+    pub template: Option<&'a View>,
 }
 
 impl RuleCheck<'_> {
@@ -74,7 +80,33 @@ impl RuleCheck<'_> {
     /// # Errors
     /// A problem of the kind `refused`, also if the rule fails. One of the kind `unavailable` if it cannot run here now.
     pub fn check(&self, before: Option<&View>, after: Option<&View>) -> Result<(), Problem> {
-        self.ask(before, after, false)
+        let verdict = self.ask(before, after, false);
+        match (&verdict, before, after.zip(self.template)) {
+            (Err(Problem { kind: ProblemKind::Refused, .. }), None, Some((created, template))) => {
+                self.check_beside_template(created, template).or(verdict)
+            }
+            _ => verdict,
+        }
+    }
+
+    /// The writer of a new document has not set the values of the template. So it is enough that the rule allows both the creation
+    /// without these values, and the edit that turns the template into the document.
+    fn check_beside_template(&self, created: &View, template: &View) -> Result<(), Problem> {
+        let own = View::of(&without_template(&created.object()?, &template.object()?))?;
+        self.ask(None, Some(&own), false)?;
+        self.ask(Some(template), Some(created), false)
+    }
+
+    /// An answer between equal candidates changes nothing, but ends a question. A released rule may not expect equal documents, so only
+    /// its refusal counts, and not its failure.
+    fn check_bare_answer(&self, document: Option<&View>) -> Result<(), Problem> {
+        if self.roles.iter().any(|role| role == ADMIN_ROLE) {
+            return Ok(());
+        }
+        match self.call(document, document, false) {
+            Err(PluginError::Plugin { .. }) => Ok(()),
+            verdict => verdict.map_err(problem),
+        }
     }
 
     /// Checks that a merge may turn the view `present` into `merged`.
@@ -98,30 +130,37 @@ impl RuleCheck<'_> {
     ) -> Result<(), Problem> {
         // The view to which the changes lead from the present one, as long as each builds on the last.
         let (mut reached, mut bytes) = (Some(present.cloned()), 0);
-        document.for_each_transition(deltas, chooser, &mut |Transition { before, after, is_claimed }| {
-            bytes += before.iter().chain(&after).map(|view| view.bytes().len()).sum::<usize>();
-            if bytes > RULE_INPUT_BYTES_MAX {
-                let detail =
-                    format!("the write rule would get more than {RULE_INPUT_BYTES_MAX} bytes: send fewer changes");
-                return Err(Problem::new(ProblemKind::TooLarge, detail));
-            }
-            // A merge that brings a document back also names the deletes of others, which it has overruled.
-            if present.is_none() && merged.is_some() && after.is_none() && !is_claimed {
-                reached = None;
-                return Ok(());
-            }
-            self.check(before.as_ref(), after.as_ref())?;
-            // The values of a second creation compete with those of the document, even if they lose now.
-            if let (None, Some(created), Some(present)) = (&before, &after, present) {
-                let mut both = present.object()?;
-                both.extend(created.object()?);
-                self.check_merge(Some(present), Some(&View::of(&both)?))?;
-            }
-            if !is_claimed {
-                reached = reached.take().filter(|reached| *reached == before).map(|_| after);
-            }
-            Ok(())
-        })?;
+        document.for_each_transition(
+            deltas,
+            chooser,
+            &mut |Transition { before, after, is_claimed, is_bare_answer }| {
+                bytes += before.iter().chain(&after).map(|view| view.bytes().len()).sum::<usize>();
+                if bytes > RULE_INPUT_BYTES_MAX {
+                    let detail =
+                        format!("the write rule would get more than {RULE_INPUT_BYTES_MAX} bytes: send fewer changes");
+                    return Err(Problem::new(ProblemKind::TooLarge, detail));
+                }
+                // A merge that brings a document back also names the deletes of others, which it has overruled.
+                if present.is_none() && merged.is_some() && after.is_none() && !is_claimed {
+                    reached = None;
+                    return Ok(());
+                }
+                self.check(before.as_ref(), after.as_ref())?;
+                if is_bare_answer {
+                    self.check_bare_answer(after.as_ref())?;
+                }
+                // The values of a second creation compete with those of the document, even if they lose now.
+                if let (None, Some(created), Some(present)) = (&before, &after, present) {
+                    let mut both = present.object()?;
+                    both.extend(created.object()?);
+                    self.check_merge(Some(present), Some(&View::of(&both)?))?;
+                }
+                if !is_claimed {
+                    reached = reached.take().filter(|reached| *reached == before).map(|_| after);
+                }
+                Ok(())
+            },
+        )?;
         if reached.is_some_and(|reached| reached.as_ref() == merged) {
             Ok(())
         } else {
@@ -130,17 +169,27 @@ impl RuleCheck<'_> {
     }
 
     fn ask(&self, before: Option<&View>, after: Option<&View>, is_merge: bool) -> Result<(), Problem> {
-        if before == after {
-            return Ok(());
-        }
-        let (key, writer, roles) = (self.key.to_owned(), self.writer.to_owned(), self.roles.clone());
-        let write = JudgedWrite { key, before: before.cloned(), after: after.cloned(), writer, roles, is_merge };
-        self.rule.check(&write).map_err(|error| match error {
-            PluginError::Refused { reason } => Problem::new(ProblemKind::Refused, without_reason(reason)),
-            PluginError::Plugin { reason, .. } => {
-                Problem::new(ProblemKind::Refused, format!("{RULE_FAILED}: {}", without_reason(reason)))
-            }
-            PluginError::Host { .. } => Problem::unavailable(Outcome::NotProposed, error.to_string()),
+        if before == after { Ok(()) } else { self.call(before, after, is_merge).map_err(problem) }
+    }
+
+    fn call(&self, before: Option<&View>, after: Option<&View>, is_merge: bool) -> Result<(), PluginError> {
+        self.rule.check(&JudgedWrite {
+            key: self.key.to_owned(),
+            before: before.cloned(),
+            after: after.cloned(),
+            writer: self.writer.to_owned(),
+            roles: self.roles.clone(),
+            is_merge,
         })
+    }
+}
+
+fn problem(error: PluginError) -> Problem {
+    match error {
+        PluginError::Refused { reason } => Problem::new(ProblemKind::Refused, without_reason(reason)),
+        PluginError::Plugin { reason, .. } => {
+            Problem::new(ProblemKind::Refused, format!("{RULE_FAILED}: {}", without_reason(reason)))
+        }
+        PluginError::Host { .. } => Problem::unavailable(Outcome::NotProposed, error.to_string()),
     }
 }

@@ -120,7 +120,7 @@ impl Setup<'_> {
     fn check(&self, at: usize) -> Option<RuleCheck<'_>> {
         let Simulation { key, roles, .. } = self.simulation;
         let roles = roles.get(REPLICAS[at]).cloned().unwrap_or_default();
-        Some(RuleCheck { rule: self.rule?, key, writer: REPLICAS[at], roles })
+        Some(RuleCheck { rule: self.rule?, key, writer: REPLICAS[at], roles, template: None })
     }
 
     fn describe(self, action: &Action) -> String {

@@ -129,7 +129,13 @@ mod tests {
     fn the_sentence_of_a_plugin_has_no_reason() {
         let violation = Violation { path: "/a".to_owned(), rule: "type".to_owned(), message: "no".to_owned() };
         for sentence in PHRASES.map(str::to_owned).into_iter().chain([violation.to_string()]) {
-            let rule = RuleCheck { rule: &Refusing(sentence.clone()), key: "1", writer: "app:ann", roles: Vec::new() };
+            let rule = RuleCheck {
+                rule: &Refusing(sentence.clone()),
+                key: "1",
+                writer: "app:ann",
+                roles: Vec::new(),
+                template: None,
+            };
             let problem = rule.check(None, Some(&View::from_canonical("{}".into()))).unwrap_err();
             assert_eq!(Problem::from(engine::Error::Refused { reason: sentence.clone() }), problem);
             assert_eq!(Reason::of(&problem), None, "{sentence}");

@@ -48,13 +48,14 @@
 //! | json/merge.rs, chunk.rs | merging changes of other replicas and clients, and checking them first |
 //! | json/first.rs, first_write.rs | the first change, read and written without an Automerge document |
 //! | json/actor.rs, marks.rs, provenance.rs | what a change says about its writer and its operations |
-//! | json/lives.rs | deletes, and documents that are created again |
+//! | json/lives.rs, undelete.rs | deletes, and documents that are created again or undeleted |
 //! | json/shape.rs, graph/ | whether a document has concurrent changes, and their index |
 //! | json/tree/, text/ | the merge of concurrent changes |
 //! | json/repair.rs, original.rs, doubles.rs | writing its result into Automerge |
+//! | json/twins.rs, confirmations.rs | what the core adds to a merge: conflicts about equal items, and values that a rule protects |
 //! | json/walk.rs, sites.rs, choose.rs | views and conflicts |
 //! | json/replay/ | what a resolver is asked, so that each write counts once |
-//! | json/questions.rs, reliance.rs | what a resolver leaves to a person, and which of its versions a document builds on |
+//! | json/questions.rs, answers.rs, reliance.rs | what a resolver leaves to a person, and which of its versions a document builds on |
 //! | json/runs.rs, transitions.rs, chain.rs | the versions and documents that the writers of changes saw |
 //! | json/renew.rs | a new epoch: the same content with a short history |
 //! | json/late.rs | late changes of linked clusters, copied into a newer epoch |
@@ -62,10 +63,12 @@
 //! | json/bytes.rs | the encoding of versions, deltas and saved documents |
 
 mod actor;
+mod answers;
 mod bytes;
 mod chain;
 mod choose;
 mod chunk;
+mod confirmations;
 mod difference;
 mod doubles;
 mod files;
@@ -99,6 +102,8 @@ mod text;
 mod times;
 mod transitions;
 mod tree;
+mod twins;
+mod undelete;
 mod walk;
 mod write;
 

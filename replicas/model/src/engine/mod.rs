@@ -280,6 +280,10 @@ pub struct Basis<'a> {
     late: Option<&'a rebase::LateMerge>,
     /// The paths of the questions that the write answers.
     answers: &'a [String],
+    /// Has the values of these answers.
+    settlement: Option<&'a Settlement>,
+    /// Whether an answer records its value, so that concurrent answers are compared.
+    compares_answers: bool,
     /// Whether the write makes a change even if the view stays the same.
     is_needed: bool,
 }
@@ -309,6 +313,8 @@ impl<'a> Basis<'a> {
             decided_by: None,
             late: None,
             answers: &[],
+            settlement: None,
+            compares_answers: false,
             is_needed: false,
         }
     }
@@ -320,11 +326,24 @@ impl<'a> Basis<'a> {
         Self { decided_by, ..self }
     }
 
+    /// Pass `true` only if all core nodes and linked clusters compare answers. An older one would compute another view.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn comparing_answers(self, compares_answers: bool) -> Self {
+        Self { compares_answers, ..self }
+    }
+
     /// Equal for two bases of one collection that give a write the same change, unless it is late.
     #[doc(hidden)]
     #[must_use]
     pub fn identity(&self) -> impl Serialize + use<> {
-        (self.chooser.map(Chooser::version), self.is_decided, self.has_legacy_core, self.decided_by)
+        (
+            self.chooser.map(Chooser::version),
+            self.is_decided,
+            self.has_legacy_core,
+            self.decided_by,
+            self.compares_answers,
+        )
     }
 
     /// Lets the write record the questions of the merge that has led to it.

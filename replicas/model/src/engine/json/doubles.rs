@@ -35,7 +35,7 @@ impl Double {
 }
 
 /// Visits the items that are objects without a conflict, in the order of the document.
-fn visit<'t>(object: &'t Object, path: &mut Vec<PathStep>, each: &mut dyn FnMut(&[PathStep], &'t Cell)) {
+pub(super) fn visit<'t>(object: &'t Object, path: &mut Vec<PathStep>, each: &mut dyn FnMut(&[PathStep], &'t Cell)) {
     for (at, cell) in object.cells().enumerate().filter(|(_, cell)| cell.entries.len() == 1) {
         let Some(inner) = cell.shown().object() else { continue };
         if let Object::Map(fields) = object {

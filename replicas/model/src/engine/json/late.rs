@@ -23,7 +23,7 @@ use super::walk::milliseconds;
 use super::{JsonDocument, JsonEngine, OpenQuestion, chunk, merged_by_character, splices_between, within};
 use crate::document;
 use crate::engine::lineage::{Copies, EpochContent, EpochId, Lineage, OldEpoch, SharedDocument, Stream, StreamEnd};
-use crate::engine::rebase::{LateMerge, LateWrite, add_hidden_candidates, decided};
+use crate::engine::rebase::{LateWrite, Mode, Present, Rebased, rebase};
 use crate::engine::reissue::{ChangeName, Duplicate, NamedWriter, Presence, REMOVED_ONCE};
 use crate::engine::{Author, Basis, Delta, Error, MergeDocument, Renewed, Version, Write, WriteContext};
 use crate::ids::{Epoch, Origin, Writer};
@@ -99,11 +99,20 @@ struct Edit {
     time_ms: i64,
     /// Whether texts merge by character.
     is_typed: bool,
+    undeletes: bool,
     /// The questions that the changes have answered.
     answered: Vec<OpenQuestion>,
     /// The questions that they have added.
     questions: Vec<OpenQuestion>,
     deciders: Deciders,
+}
+
+/// Which value wins if both an [`Edit`] and others have written a field, and no resolver decides.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Precedence {
+    /// The later one. An epoch of an earlier release has no times, and then the edit wins, as it does in the copies of that release.
+    ByTime,
+    Edit,
 }
 
 /// How an old epoch relates to a newer one.
@@ -185,7 +194,7 @@ impl SharedDocument for JsonDocument {
                 Some(_) if is_gone && !fresh.contains(&change.hash) => refusal = old.exists().then(|| GONE.to_owned()),
                 Some(original) if let Some(edit) = old.edit(from, &[change.hash], (change, original), chooser)? => {
                     let mut fork = copier.fork(self, &tips)?;
-                    match fork.rewrite(&edit, chooser) {
+                    match fork.rewrite(&edit, Precedence::ByTime, chooser) {
                         Ok(copy) => {
                             made.add(self.take(copy, ChangeSource::Trusted)?);
                             tips = fork.document.get_heads().into_iter().collect();
@@ -250,7 +259,9 @@ impl SharedDocument for JsonDocument {
             if !known.contains_key(&id)
                 && let Some(edit) = self.edit(&with, &without, (last, id), chooser)?
             {
-                deltas.extend(self.take(fork.rewrite(&edit, chooser)?, ChangeSource::Trusted)?.into_delta());
+                deltas.extend(
+                    self.take(fork.rewrite(&edit, Precedence::Edit, chooser)?, ChangeSource::Trusted)?.into_delta(),
+                );
             }
             heads = fork.document.get_heads().into_iter().chain(known.get(&id).copied()).collect();
         }
@@ -354,7 +365,7 @@ impl JsonDocument {
         let base: Vec<_> = named.chain(&heads).filter(|hash| !late.contains(hash)).copied().collect();
         let edit = last.map(|last| old.edit(&base, &heads, last, chooser)).transpose()?.flatten();
         let mut merged = self.clone();
-        let refusal = match edit.map(|edit| merged.rewrite(&edit, chooser)).transpose() {
+        let refusal = match edit.map(|edit| merged.rewrite(&edit, Precedence::ByTime, chooser)).transpose() {
             Err(error @ Error::Unavailable { .. }) => return Err(error),
             Err(error) => Some(error.to_string()),
             Ok(_) => {
@@ -415,7 +426,7 @@ impl JsonDocument {
     }
 
     /// The document with only these changes and their past.
-    fn fork(&self, heads: &[ChangeHash]) -> Result<Self, Error> {
+    pub(super) fn fork(&self, heads: &[ChangeHash]) -> Result<Self, Error> {
         let later: BTreeSet<_> = self.document.get_changes_meta(heads).iter().map(|change| change.hash).collect();
         let mut past = self.document.get_changes_meta(&[]);
         past.retain(|change| !later.contains(&change.hash));
@@ -435,13 +446,15 @@ impl JsonDocument {
         (change, id): (&ChangeMetadata<'_>, OriginalId),
         chooser: Chooser<'_>,
     ) -> Result<Option<Edit>, Error> {
+        let undeletes = from == change.deps && to == [change.hash] && self.is_undelete(&change.hash);
+        let from = if undeletes { to } else { from };
         let view = |heads: &[ChangeHash], chooser| self.view_at(&version_of(heads.to_vec()), chooser).map(|it| it.view);
         let (before, after) = (view(from, chooser)?, view(to, chooser)?);
         let answered = self.closed_between(from, to, chooser)?;
         let (questions, deciders) = (self.closed_between(to, from, chooser)?, self.deciders_of(change.hash, chooser));
         // A write on a decision that was rolled back can seem to have no effect. A rollback must still find it.
         let is_recorded = !answered.is_empty() || !questions.is_empty() || !deciders.is_empty();
-        let Some(after) = after.filter(|after| before.as_ref() != Some(after) || is_recorded) else {
+        let Some(after) = after.filter(|after| before.as_ref() != Some(after) || is_recorded || undeletes) else {
             return Ok(None);
         };
         // A resolver may have deleted the document. A new one replaces that content.
@@ -461,6 +474,7 @@ impl JsonDocument {
             },
             time_ms: self.corrections.get(&change.hash).copied().unwrap_or_else(|| milliseconds(change.timestamp)),
             is_typed: matches!(kind, ActorKind::Splice | ActorKind::Client),
+            undeletes,
             answered,
             questions,
             deciders,
@@ -468,26 +482,23 @@ impl JsonDocument {
     }
 
     /// Writes an edit to the present version. It leaves a change even if it has no effect, as the proof that it has arrived.
-    fn rewrite(&mut self, edit: &Edit, chooser: Chooser<'_>) -> Result<Changes, Error> {
+    fn rewrite(&mut self, edit: &Edit, precedence: Precedence, chooser: Chooser<'_>) -> Result<Changes, Error> {
         let viewed = self.view(chooser)?;
         let (present, basis) =
             (viewed.view.map(|it| it.object()).transpose()?, Basis::new(chooser, viewed.fallback.is_none()));
-        let (write, mut late) = self.restated(edit, present.as_ref(), chooser)?;
-        let mut losers = std::mem::take(&mut late.losers);
-        add_hidden_candidates(&mut losers, self, chooser)?;
-        late.deciders.join(&edit.deciders, edit.time_ms);
-        late.questions.extend(edit.questions.iter().cloned());
+        let mut rebased = self.restated(edit, present.as_ref(), precedence, chooser)?;
+        rebased.late.deciders.join(&edit.deciders, edit.time_ms);
+        rebased.late.questions.extend(edit.questions.iter().cloned());
         let answers = Vec::from_iter(edit.answered.iter().map(|it| it.conflict.path.clone()));
-        let basis = Basis { answers: &answers, ..basis.after(&late) };
+        let basis = Basis { answers: &answers, is_needed: edit.undeletes, ..basis };
         let (author, number) = (&edit.author, Some(COPY_NUMBER + 1));
         let context = WriteContext { author, time_ms: edit.time_ms, number, base: None, seen: present.as_ref() };
         let before = self.version();
-        let written = match self.apply_seen(&write, &context, basis)? {
+        let written = match self.apply_rebased(&rebased, &context, basis, 0)? {
             Some(written) => written,
             None => self.change(None, ChangeMark::None, &context, |_| Ok(())).and_then(|_| self.delta(&before))?,
         };
-        let listed = self.list_losers(written, losers, &WriteContext { time_ms: 0, ..context }, basis)?;
-        self.view(chooser).and_then(|_| Changes::decode(&listed))
+        self.view(chooser).and_then(|_| Changes::decode(&written))
     }
 
     /// The write that an edit means for the `present` content.
@@ -495,24 +506,32 @@ impl JsonDocument {
         &self,
         edit: &Edit,
         present: Option<&Fields>,
+        precedence: Precedence,
         chooser: Chooser<'_>,
-    ) -> Result<(Write, LateMerge), Error> {
-        let (Edit { before, after, .. }, text) = (edit, Vec::from_iter(self.settings.text.iter().cloned()));
+    ) -> Result<Rebased, Error> {
+        let Edit { before, after, .. } = edit;
+        let text = Vec::from_iter(self.settings.text.iter().cloned());
         let typed_on = |fields: &Fields| merged_by_character([before, after], fields.clone(), &text);
         let write = Write::Put(after.clone());
-        let Some(present) = present else { return Ok((write, LateMerge::default())) };
+        let Some(present) = present else { return Ok(write.into()) };
         if edit.is_typed
             && typed_on(before).as_ref() == Some(after)
             && let Some(splices) = typed_on(present).and_then(|typed| splices_between(present, &typed, &text))
         {
-            return Ok((Write::Operation(splices), LateMerge::default()));
+            return Ok(Write::Operation(splices).into());
         }
-        let before = &edit.seen_beside(present);
-        if present == before {
-            return Ok((write, LateMerge::default()));
-        }
-        let late = LateWrite { write: &write, seen: before, writer: &edit.author.origin, time_ms: edit.time_ms };
-        let (merged, late) = late.merge(Some(present), &JsonEngine { empty: self.unwritten()? }, chooser)?;
-        Ok((decided(&merged)?.map_or(Write::Delete, Write::Put), late))
+        let seen = &edit.seen_beside(present);
+        let late = LateWrite { write: &write, seen, writer: &edit.author.origin, time_ms: edit.time_ms };
+        let is_contested = present != seen || self.has_listed_losers();
+        let present = Present {
+            content: Some(present),
+            deleted: None,
+            history: Some(self)
+                .filter(|_| precedence == Precedence::ByTime && is_contested && self.has_recorded_times()),
+            engine: &JsonEngine { empty: self.unwritten()? },
+            chooser,
+            text: &text,
+        };
+        Ok(rebase(&late, &present, Mode::Automatic)?.expect("a PUT to a document has an effect"))
     }
 }

@@ -126,6 +126,8 @@ pub(super) const RECENT_CHANGE_BYTES_MAX: usize = 4 << 10;
 pub(super) const CHAIN_OPERATIONS_MAX: usize = 64;
 /// Versions of a resolver that a new epoch remembers by name.
 pub(super) const DECIDERS_MAX: usize = 16;
+/// An answer closes the questions about each pair among this many last edits of its field.
+pub(super) const PAIRED_EDITS_MAX: usize = 8;
 
 const _: () = assert!(CHANGE_OPERATIONS_MAX >= DOCUMENT_BYTES_MAX + 2 * CHARACTERS_REMOVED_MAX);
 const _: () = assert!(COUNTER_GAP_MAX < COUNTER_MAX);

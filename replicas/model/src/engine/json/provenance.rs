@@ -38,6 +38,9 @@ pub(crate) struct Provenance {
     pub(crate) settled: Vec<LoserId>,
     #[serde(rename = "e", skip_serializing_if = "is_default")]
     pub(crate) ends: Option<Ends>,
+    /// Whether the change is an [undelete](super::undelete), which has an effect although it changes no field.
+    #[serde(rename = "u", skip_serializing_if = "is_default")]
+    pub(crate) undeletes: bool,
 }
 
 /// The [lives](super::graph::lives) that a change ends, as far as it has seen them.

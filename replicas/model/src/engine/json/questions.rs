@@ -5,9 +5,11 @@
 //! - Those that its edits have recorded.
 //! - Those of the merges that an edit saw without recording anything, as the edges of earlier releases do. They are computed from
 //!   the past of that edit, until a later change has recorded them.
+//! - Those about [different answers](super::answers) to one question.
 //!
 //! Invariant: only an answer takes a question out of that set.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use automerge::ChangeHash;
@@ -16,9 +18,11 @@ use serde_bytes::ByteArray;
 use serde_json::Value;
 
 use super::actor::ActorKind;
+use super::answers::Rivals;
 use super::choose::Detail;
 use super::graph::Graph;
-use super::limits::WHOLE_CANDIDATES_MAX;
+use super::graph::registers::DOCUMENT;
+use super::limits::{PAIRED_EDITS_MAX, WHOLE_CANDIDATES_MAX};
 use super::provenance::is_default;
 use super::replay::Undecided;
 use super::replay::annotation::{Annotation, WriteKind};
@@ -27,13 +31,20 @@ use super::replay::plan::{Link, Role};
 use super::replay::whole::Whole;
 use super::tree::Merger;
 use super::{JsonDocument, Settings};
+use crate::document;
 use crate::engine::lineage::hash;
-use crate::engine::{Basis, Error, Open};
+use crate::engine::{Basis, Error, Open, Settled};
 use crate::limits::CONFLICTS_MAX;
 use crate::policy::{Candidate, Chooser, Conflict, DocumentResolver};
 
 /// A hash of the path and of the two writes that disagree there. All replays of these writes give the same one.
 type QuestionId = ByteArray<12>;
+
+fn question_id(mut causes: Vec<ChangeHash>, path: &str) -> QuestionId {
+    causes.sort_unstable();
+    let parts: Vec<_> = causes.iter().map(|cause| &cause.0[..]).chain([path.as_bytes()]).collect();
+    ByteArray::new(hash(&parts))
+}
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct OpenQuestion {
@@ -50,10 +61,8 @@ pub(crate) struct OpenQuestion {
 }
 
 impl OpenQuestion {
-    pub(super) fn new(mut causes: Vec<ChangeHash>, reason: String, mut conflict: Conflict) -> Self {
-        causes.sort_unstable();
-        let parts: Vec<_> = causes.iter().map(|cause| &cause.0[..]).chain([conflict.path.as_bytes()]).collect();
-        let id = ByteArray::new(hash(&parts));
+    pub(super) fn new(causes: Vec<ChangeHash>, reason: String, mut conflict: Conflict) -> Self {
+        let id = question_id(causes, &conflict.path);
         conflict.candidates.sort_by(|one, other| (one.time, &one.origin).cmp(&(other.time, &other.origin)));
         Self { id, reason, conflict, deletes: false }
     }
@@ -72,17 +81,21 @@ pub(crate) struct QuestionRecord {
     /// Each with its path, by which a copy of the change answers in another epoch.
     #[serde(rename = "a", skip_serializing_if = "is_default")]
     pub(super) answered: Vec<(String, QuestionId)>,
+    /// The values of the answers, by their paths. Null stands for a removal or a delete. Earlier releases record none.
+    #[serde(rename = "v", skip_serializing_if = "is_default")]
+    pub(super) chosen: BTreeMap<String, Value>,
 }
 
 impl QuestionRecord {
     pub(super) fn has_questions(&self) -> bool {
-        !self.carried.is_empty() || !self.raised.is_empty()
+        !self.carried.is_empty() || !self.raised.is_empty() || !self.chosen.is_empty()
     }
 
     pub(super) fn values(&self) -> impl Iterator<Item = &Value> {
         let conflicts = self.carried.iter().chain(&self.raised).map(|question| &question.conflict);
         conflicts
             .flat_map(|conflict| conflict.candidates.iter().map(|candidate| &candidate.value).chain(&conflict.ancestor))
+            .chain(self.chosen.values())
     }
 }
 
@@ -92,6 +105,9 @@ pub(crate) struct Questions {
     recorded: Vec<OpenQuestion>,
     computed: Vec<OpenQuestion>,
     pub(super) raised: Vec<OpenQuestion>,
+    /// Where three writes disagree, a replica that has only two of them may record a question about another pair. An answer has seen
+    /// all three, so it also closes these ids.
+    other_pairs: Vec<(String, QuestionId)>,
 }
 
 impl Questions {
@@ -134,13 +150,7 @@ impl Questions {
         for (change, record) in records {
             let role = graph.writes.get(&change).map(|link| link.role);
             let raised = if role.is_none_or(|role| role == Role::Settlement) { &[][..] } else { &record.raised };
-            let has_seen = |link: &Link| {
-                !merger.scope().contains(link.change)
-                    || graph.saw(change, link.change)
-                    || graph.changes[link.change].deletes()
-            };
-            if role.is_none() && !record.raised.is_empty() && graph.writes.values().all(has_seen) {
-                // The core has deleted the document, and only further deletes have come since. They cause no replay.
+            if role.is_none() && !record.raised.is_empty() && deletion_stands(merger, change) {
                 self.raised.extend(record.raised.iter().cloned());
             }
             let lasts = |question: &&OpenQuestion| question.conflict.path.is_empty() || merger.counts(change);
@@ -167,10 +177,16 @@ impl Questions {
                 Err(_) => {}
             }
         }
+        self.recorded.extend(Rivals::all(merger).iter().filter_map(|rivals| rivals.question(merger)));
         // The numbers of the changes follow the order of their arrival.
         self.recorded.sort_by_cached_key(|question| (question.id, crate::cbor::encode(question)));
         self.computed.sort_by_cached_key(|question| (question.id, crate::cbor::encode(question)));
         self.retain(|question| closed.insert(question.id));
+        let pairs_at = |path: &str| {
+            let ids = concurrent_edits(merger, path).into_iter().map(|pair| question_id(graph.hashes(&pair), path));
+            Vec::from_iter(ids.filter(|id| !closed.contains(id)).map(|id| (path.to_owned(), id)))
+        };
+        self.other_pairs = self.paths().into_iter().flat_map(pairs_at).collect();
         Ok(edits.len())
     }
 
@@ -215,13 +231,54 @@ impl Questions {
         reasons
     }
 
-    /// The record of a change that has seen these questions, and answers those at some paths.
-    pub(super) fn record(mut self, answers: &[String]) -> QuestionRecord {
-        let is_answered = |question: &OpenQuestion| answers.contains(&question.conflict.path);
-        let answered = self.all().filter(|it| is_answered(it)).map(|it| (it.conflict.path.clone(), it.id)).collect();
-        self.retain(|question| !is_answered(question));
-        QuestionRecord { carried: self.computed, raised: self.raised, answered }
+    /// The record of a change that has seen these questions.
+    pub(super) fn record(self) -> QuestionRecord {
+        QuestionRecord { carried: self.computed, raised: self.raised, ..QuestionRecord::default() }
     }
+
+    /// The record of a change that has seen these questions, and gives the answers of its `basis`.
+    pub(super) fn record_answers(mut self, basis: Basis<'_>) -> QuestionRecord {
+        let is_answered = |question: &OpenQuestion| basis.answers.contains(&question.conflict.path);
+        let mut answered =
+            Vec::from_iter(self.all().filter(|it| is_answered(it)).map(|it| (it.conflict.path.clone(), it.id)));
+        if basis.compares_answers {
+            answered.extend(self.other_pairs.drain(..).filter(|(path, _)| basis.answers.contains(path)));
+        }
+        self.retain(|question| !is_answered(question));
+        let settled = basis.settlement.filter(|_| basis.compares_answers).into_iter().flat_map(|it| &it.conflicts);
+        let chosen = settled.filter(|(path, _)| basis.answers.contains(path)).map(|(path, settled)| match settled {
+            Settled::Value(value) => (path.clone(), value.clone()),
+            Settled::Removed => (path.clone(), Value::Null),
+        });
+        QuestionRecord { answered, chosen: chosen.collect(), ..self.record() }
+    }
+}
+
+/// The concurrent pairs among the last edits of a field.
+fn concurrent_edits(merger: &Merger<'_>, path: &str) -> Vec<[usize; 2]> {
+    let graph = merger.graph;
+    let inner = |register: usize, name: &String| graph.registers[register].details().fields.get(name.as_str()).copied();
+    let register = document::steps(path).iter().try_fold(DOCUMENT, inner).filter(|_| !path.is_empty());
+    let links = register.into_iter().flat_map(|register| graph.registers[register].writes()).map(|write| &write.link);
+    let mut edits =
+        Vec::from_iter(links.filter(|it| it.role.is_edit() && merger.scope().contains(it.change)).map(|it| it.change));
+    edits.sort_unstable_by_key(|edit| Reverse(graph.rank(*edit)));
+    edits.truncate(PAIRED_EDITS_MAX);
+    let pairs = edits.iter().enumerate().flat_map(|(at, one)| edits[..at].iter().map(move |other| [*one, *other]));
+    pairs.filter(|[one, other]| !graph.saw(*one, *other) && !graph.saw(*other, *one)).collect()
+}
+
+/// Whether the questions still hold with which the core has recorded that its resolver has deleted the document. They end once a replay
+/// with a later edit has taken their place, or once a writer has recorded them anew.
+fn deletion_stands(merger: &Merger<'_>, record: usize) -> bool {
+    let graph = merger.graph;
+    let is_known = |link: &Link| {
+        !merger.scope().contains(link.change) || graph.saw(record, link.change) || graph.changes[link.change].deletes()
+    };
+    let is_replayed = merger.counts(record) && !merger.lives.is_deleted;
+    let has_recorded =
+        |later: usize| later != record && graph.changes[later].record().is_some() && graph.saw(later, record);
+    graph.writes.values().all(is_known) || !(is_replayed || merger.scope().ones().any(has_recorded))
 }
 
 fn add_candidates(known: &mut Vec<Candidate>, more: &[Candidate]) {
@@ -308,7 +365,7 @@ impl JsonDocument {
                 Err(Error::Document(_) | Error::Limit { .. }) => Questions::default(),
                 open => open?,
             };
-            let record = annotation.questions.insert(open.record(basis.answers));
+            let record = annotation.questions.insert(open.record_answers(basis));
             record.carried.extend(basis.late.iter().flat_map(|late| late.questions.iter().cloned()));
         }
         Ok(annotation)

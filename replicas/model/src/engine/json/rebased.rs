@@ -9,7 +9,9 @@ use crate::policy::{Candidate, Chooser};
 
 impl JsonDocument {
     /// A quick test. Other repairs pass it too.
-    pub(crate) const fn has_listed_losers(&self) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_listed_losers(&self) -> bool {
         self.shape.has_repairs
     }
 
@@ -35,7 +37,7 @@ impl JsonDocument {
             lost.candidates.retain(|candidate| !is_own(candidate) || in_merge.candidates.contains(candidate));
         }
         // A write that has lost everywhere still leaves a change, by which others know that it has arrived.
-        let basis = Basis { is_needed: !losers.is_empty(), ..basis.after(late) };
+        let basis = Basis { is_needed: basis.is_needed || !losers.is_empty(), ..basis.after(late) };
         let Some(written) = self.apply_seen(write, context, basis)? else { return Ok(None) };
         let loser = |candidate| Loser { is_own: is_own(&candidate), candidate, lines: None };
         self.list_as(written, losers, &loser, &WriteContext { time_ms: listed_ms, ..*context }, basis).map(Some)

@@ -54,7 +54,7 @@ impl JsonDocument {
         let asked = decision.questions.paths();
         let answers: Vec<_> =
             settlement.conflicts.keys().filter(|path| asked.contains(path.as_str())).cloned().collect();
-        let basis = Basis { answers: &answers, ..basis };
+        let basis = Basis { answers: &answers, settlement: Some(settlement), ..basis };
         let shown = decision.view.as_ref().map(View::object).transpose()?.map(Value::Object);
         let has_whole = decision.whole.is_some() || !decision.lives.is_empty() || asked.contains("");
         let mut ending = Ending { notes: settlement.notes.clone(), ..Ending::default() };
@@ -136,7 +136,7 @@ impl JsonDocument {
         let mut changes = Changes::default();
         if self.exists() && decision.is_merged_whole {
             let mut annotation =
-                Annotation { questions: Some(decision.questions.clone().record(&[])), ..Annotation::default() };
+                Annotation { questions: Some(decision.questions.clone().record()), ..Annotation::default() };
             annotation.deciders.add(chooser.version());
             let context = WriteContext { author, time_ms: 0, number: None, base: None, seen: None };
             // A document with a full history takes no change, but can still be deleted.
@@ -336,7 +336,7 @@ impl Ending {
                 .filter(|_| self.is_automatic || decision.is_merged_whole || self.places.keys().any(is_decided)),
         );
         if let Some(Chooser::Document(..)) = basis.chooser {
-            annotation.questions = Some(decision.questions.clone().record(basis.answers));
+            annotation.questions = Some(decision.questions.clone().record_answers(basis));
         }
         Some(annotation)
     }

@@ -15,6 +15,8 @@ mod renew;
 mod replay;
 mod rules;
 mod splices;
+mod twins;
+mod undelete;
 mod writes;
 
 use serde_json::{Map, Value, json};

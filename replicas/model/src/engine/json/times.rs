@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use automerge::legacy::{Key, ObjectId, OpType};
 use automerge::transaction::Transaction;
-use automerge::{AutomergeError, ReadDoc as _};
+use automerge::{AutomergeError, ChangeHash, ReadDoc as _};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -125,6 +125,23 @@ impl JsonDocument {
         LastWrites { all, replaced }
     }
 
+    /// Whether the first change of this epoch has recorded the times of its values.
+    pub(super) fn has_recorded_times(&self) -> bool {
+        let changes = self.document.get_changes_meta(&[]);
+        let first = changes.iter().find(|change| ActorKind::of(&change.actor) != ActorKind::Genesis);
+        first.is_some_and(|first| self.recorded_in(&first.hash).is_some())
+    }
+
+    fn recorded_in(&self, change: &ChangeHash) -> Option<RecordedTimes> {
+        let operations = self.document.get_change_by_hash(change)?.decode().operations;
+        operations.iter().rev().find_map(|operation| match (&operation.obj, &operation.key, &operation.action) {
+            (ObjectId::Root, Key::Map(name), OpType::Put(value)) if name == FIELD => {
+                cbor::decode(value.as_bytes()?).ok()
+            }
+            _ => None,
+        })
+    }
+
     /// `None` if the epoch has no record, or if that does not fit its content. Only the record of a core counts.
     fn carried_times(&self, merger: &Merger<'_>) -> Option<Carried> {
         let change = merger.graph.changes.iter().position(|change| change.writer != ActorKind::Genesis)?;
@@ -132,15 +149,7 @@ impl JsonDocument {
             return None;
         }
         let heads = [merger.graph.changes[change].hash];
-        let operations = self.document.get_change_by_hash(&heads[0])?.decode().operations;
-        let recorded: RecordedTimes = operations.iter().rev().find_map(|operation| {
-            match (&operation.obj, &operation.key, &operation.action) {
-                (ObjectId::Root, Key::Map(name), OpType::Put(value)) if name == FIELD => {
-                    cbor::decode(value.as_bytes()?).ok()
-                }
-                _ => None,
-            }
-        })?;
+        let recorded = self.recorded_in(&heads[0])?;
         let mut registers = Vec::new();
         visit(&*merger.at(&heads).document().ok()?, &mut Vec::new(), &mut |_, cell| registers.push(cell.register));
         let times =

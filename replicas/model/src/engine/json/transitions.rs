@@ -30,6 +30,8 @@ pub struct Transition {
     pub after: Option<View>,
     /// Whether only a claim of the change leads to it.
     pub is_claimed: bool,
+    /// Whether the change answers a question whose candidates all equal the document, so that none of its transitions changes anything.
+    pub is_bare_answer: bool,
 }
 
 type Views = (Option<View>, Option<View>);
@@ -95,17 +97,23 @@ impl JsonDocument {
             } else if !self.needs_tree() && provenance != Provenance::default() {
                 claims.push(self.in_tree(&change, &real, chooser)?);
             }
-            if !matches!(mark, ChangeMark::Repairs) {
-                claims.extend(self.overruled_candidates(&change, &real, chooser)?);
-            }
+            let overruled = match mark {
+                ChangeMark::Repairs => Vec::new(),
+                _ => self.overruled_candidates(&change, &real, chooser)?,
+            };
+            let is_bare_answer =
+                !overruled.is_empty() && overruled.iter().chain([&real]).all(|(before, after)| before == after);
+            claims.extend(overruled);
             claims.retain(|claim| *claim != real);
             claims.dedup();
-            visit(Transition { before: real.0, after: real.1, is_claimed: false })?;
-            claims.into_iter().try_for_each(|(before, after)| visit(Transition { before, after, is_claimed: true }))?;
+            visit(Transition { before: real.0, after: real.1, is_claimed: false, is_bare_answer })?;
+            claims.into_iter().try_for_each(|(before, after)| {
+                visit(Transition { before, after, is_claimed: true, is_bare_answer: false })
+            })?;
             last = Some((change.hash(), left));
         }
         for heads in deletes {
-            visit(Transition { before: view(&heads, &last)?, after: None, is_claimed: false })?;
+            visit(Transition { before: view(&heads, &last)?, after: None, is_claimed: false, is_bare_answer: false })?;
         }
         Ok(())
     }

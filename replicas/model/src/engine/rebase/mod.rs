@@ -7,12 +7,17 @@
 //!
 //! Invariant: when a person retries or applies a patch, its base supplies no content to a document that exists or has existed.
 
+mod creation;
 mod others;
 mod patch;
 mod temporary;
 
 use serde_json::{Map, Value};
 
+#[doc(hidden)]
+pub use self::creation::{CreationMethod, with_added_fields, without_template};
+#[doc(hidden)]
+pub use self::patch::with_chosen_fields;
 pub use self::patch::{named_fields, restated_patch, with_named_fields, without_equal_lists};
 use self::patch::{patch_or_put, without_confirmations, without_unnamed_extras};
 #[doc(hidden)]
@@ -21,7 +26,7 @@ pub use self::temporary::{LateWrite, add_hidden_candidates, decided};
 use super::json::{JsonDocument, merged_between_words, spliced, splices_between};
 use super::{Engine, Error, Viewed, Write};
 use crate::document;
-use crate::policy::Chooser;
+use crate::policy::{Chooser, Conflict};
 
 type Fields = Map<String, Value>;
 
@@ -166,7 +171,12 @@ fn merge(late: &LateWrite<'_>, present: &Present<'_>, content: Option<&Fields>, 
         (Mode::Retry, _) => resolved().or_else(|_| forced())?,
         (Mode::Apply, _) => answered(late, engine, resolved()?)?,
     };
-    merged.late.losers.clear();
+    // The person has overruled the other values, but has not chosen to drop an item.
+    merged.late.losers =
+        others::twin_conflicts(&*late.concurrent_with(content.unwrap_or(late.seen), engine)?, chooser)?;
+    if let (Mode::Apply, Some(Conflict { path, .. })) = (mode, merged.late.losers.first()) {
+        return Err(cannot_apply(&format!("others have created {path} with an equal item, which may be another one")));
+    }
     Ok(merged)
 }
 

@@ -11,7 +11,7 @@ use super::temporary::OtherWrite;
 use super::{Fields, LateMerge, LateWrite, Present, decided};
 use crate::document;
 use crate::engine::json::{LastWrite, LastWrites, into_fields, lookup, new_indices, set};
-use crate::engine::{Engine, Error, Viewed, Write};
+use crate::engine::{Engine, Error, MergeDocument, Viewed, Write};
 use crate::ids::Origin;
 use crate::policy::{Chooser, Conflict};
 
@@ -36,10 +36,18 @@ pub(super) fn merge_in_time(late: &LateWrite<'_>, present: &Present<'_>) -> Resu
     if let Chooser::Document(..) = chooser {
         first = times.latest().map_or(first, |last| beside(late, Write::Put(content.clone()), last));
     }
+    let both = late.concurrent_with(content, engine)?;
     // Under `json`, the ids of the operations decide, and these are lost.
-    let contested = if let Chooser::Json = chooser { Vec::new() } else { contested(late, present, content)? };
+    let contested = if let Chooser::Json = chooser { Vec::new() } else { contested(late, present, &*both, content)? };
     let others = if contested.is_empty() { vec![first] } else { in_order(late, first, content, contested, &times) };
-    late.merge_after(&others, Some(content), engine, chooser)
+    let (viewed, mut merged) = late.merge_after(&others, Some(content), engine, chooser)?;
+    merged.losers.extend(twin_conflicts(&*both, chooser)?);
+    Ok((viewed, merged))
+}
+
+/// The conflicts about the equal items that both sides of a temporary document have created.
+pub(super) fn twin_conflicts(both: &dyn MergeDocument, chooser: Chooser<'_>) -> Result<Vec<Conflict>, Error> {
+    both.json().map_or(Ok(Vec::new()), |both| both.twin_conflicts(&[], chooser))
 }
 
 /// An earlier late write of the same writer may have won over a value that this write removes. Its writer has not seen that value, so
@@ -66,8 +74,12 @@ fn with_replaced_values(
     Ok(into_fields(content).expect("only fields and items were set"))
 }
 
-fn contested(late: &LateWrite<'_>, present: &Present<'_>, content: &Fields) -> Result<Vec<Contested>, Error> {
-    let both = late.concurrent_with(content, present.engine)?;
+fn contested(
+    late: &LateWrite<'_>,
+    present: &Present<'_>,
+    both: &dyn MergeDocument,
+    content: &Fields,
+) -> Result<Vec<Contested>, Error> {
     let conflicts = both.conflicts()?.conflicts;
     if conflicts.is_empty() {
         return Ok(Vec::new());

@@ -3,8 +3,9 @@
 use serde_json::{Map, Value};
 
 use super::Fields;
-use crate::engine::Write;
+use crate::document;
 use crate::engine::json::same;
+use crate::engine::{Error, Write};
 
 /// The fields of a document that a merge patch names. A patch depends only on them, so they can stand for the whole
 /// document in a [`LateWrite`](super::LateWrite).
@@ -124,6 +125,39 @@ pub(super) fn patch_or_put(patch: &Fields, present: &Fields, merged: Fields) -> 
     if patched.as_object() == Some(&merged) { Write::Patch(restated) } else { Write::Put(merged) }
 }
 
+/// What a PUT or patch makes of the document that its writer saw, if only the fields at these JSON Pointers count.
+///
+/// # Errors
+/// [`Error::Refused`] for another kind of write, and for a pointer that names no field.
+#[doc(hidden)]
+pub fn with_chosen_fields(write: &Write, seen: &Fields, chosen: &[String]) -> Result<Fields, Error> {
+    let refused = |reason: String| Error::Refused { reason };
+    let mut saved = Value::Object(seen.clone());
+    match write {
+        Write::Put(fields) => saved = fields.clone().into(),
+        Write::Patch(patch) => json_patch::merge(&mut saved, patch),
+        _ => return Err(refused("only the fields of a PUT or a patch can be chosen".to_owned())),
+    }
+    let mut result = seen.clone();
+    for pointer in chosen {
+        let no_field =
+            || refused(format!("{pointer:?} names no field of the work: name one like /notes, outside lists"));
+        let mut steps = if pointer.starts_with('/') { document::steps(pointer) } else { Vec::new() };
+        let name = steps.pop().ok_or_else(no_field)?;
+        let outer = steps.iter().try_fold(&saved, |value, step| value.as_object()?.get(step));
+        let value = outer.and_then(Value::as_object).ok_or_else(no_field)?.get(&name);
+        let mut fields = &mut result;
+        for step in steps {
+            fields = fields.entry(step).or_insert_with(|| Map::new().into()).as_object_mut().ok_or_else(no_field)?;
+        }
+        match value {
+            Some(value) => drop(fields.insert(name, value.clone())),
+            None => drop(fields.remove(&name).ok_or_else(no_field)?),
+        }
+    }
+    Ok(result)
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -141,6 +175,21 @@ mod tests {
         let known = fields(json!({ "n": 7, "kept": { "a": 5 } }));
         let pruned = without_unnamed_extras(&base, &patch, Some(&known));
         assert_eq!(pruned, fields(json!({ "n": 1, "kept": { "a": 1 }, "gone": { "b": 1 } })));
+    }
+
+    #[test]
+    fn only_the_chosen_fields_of_a_save_count() {
+        let seen = fields(json!({ "to": "bo", "slot": { "day": 1 }, "old": 1, "lines": [1] }));
+        let saved = Write::Put(fields(json!({ "to": "ann", "slot": { "day": 2, "hour": 9 }, "lines": [2] })));
+        let chosen = |pointers: &[&str]| {
+            let pointers = Vec::from_iter(pointers.iter().map(|pointer| (*pointer).to_owned()));
+            with_chosen_fields(&saved, &seen, &pointers).map(Value::Object).ok()
+        };
+        let expected = json!({ "to": "bo", "slot": { "day": 1, "hour": 9 }, "lines": [2] });
+        assert_eq!(chosen(&["/lines", "/slot/hour", "/old"]), Some(expected));
+        for wrong in ["", "lines", "/line", "/lines/0", "/to/x"] {
+            assert_eq!(chosen(&[wrong]), None, "{wrong}");
+        }
     }
 
     #[test]

@@ -224,6 +224,8 @@ pub(crate) struct Graph {
     pub(crate) operations: BTreeMap<Arc<ObjId>, Operation>,
     /// The registers of the items that can have twins, by the register of their list and a digest.
     twins: BTreeMap<(usize, Digest), Vec<usize>>,
+    /// The registers of the objects without an id that several writers have created with their list.
+    pub(crate) nameless_twins: BTreeSet<usize>,
     /// The losers in texts, with the changes that have ended their conflicts.
     pub(crate) settled: BTreeSet<(LoserId, usize)>,
     /// Whether it has automatic settlements.

@@ -276,7 +276,8 @@ impl Indexer<'_> {
     fn item(&mut self, at: usize, made: Site, lists: usize) -> usize {
         let (node, graph) = (self.node(), &*self.graph);
         let value = self.value(at);
-        let key = if node.follows_tree && (value.has_id || self.creates(made.container)) {
+        let is_nameless = node.follows_tree && !value.has_id && self.creates(made.container);
+        let key = if is_nameless || (node.follows_tree && value.has_id) {
             value.digest
         } else if node.writer.reads_tree() {
             let repair = if let [parent] = node.parents[..] { Some(&*graph.changes[parent]) } else { None };
@@ -298,7 +299,9 @@ impl Indexer<'_> {
         let twins = graph.twins.get(&key).map_or(&[][..], Vec::as_slice);
         let searched = self.searched.entry(key).or_default();
         *searched += twins[*searched..].iter().take_while(is_seen).count();
-        twins.get(*searched).copied().unwrap_or_else(|| {
+        let twin = twins.get(*searched).copied();
+        self.graph.nameless_twins.extend(twin.filter(|_| is_nameless && can_leave));
+        twin.unwrap_or_else(|| {
             let item = self.new_register(lists);
             self.graph.twins.entry(key).or_default().push(item);
             item

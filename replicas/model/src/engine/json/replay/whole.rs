@@ -14,6 +14,7 @@ use super::three_way::{ByTree, ThreeWay, TreeMerge, differing, into_fields, look
 use crate::document;
 use crate::engine::Error;
 use crate::engine::json::Settings;
+use crate::engine::json::answers::{Rivals, StepValues};
 use crate::engine::json::doubles::Double;
 use crate::engine::json::graph::registers::{DOCUMENT, RegisterWrite};
 use crate::engine::json::limits::WHOLE_CANDIDATES_MAX;
@@ -71,6 +72,7 @@ pub(crate) struct Whole<'a> {
     resolver: &'a dyn DocumentResolver,
     key: &'a str,
     lineage: Lineage<'a>,
+    rivals: Vec<Rivals<'a>>,
     /// The computed bases of writes without an annotation.
     bases: RefCell<BTreeMap<usize, Option<Value>>>,
 }
@@ -82,7 +84,8 @@ impl<'a> Whole<'a> {
         resolver: &'a dyn DocumentResolver,
         key: &'a str,
     ) -> Self {
-        Self { history, settings, resolver, key, lineage: history.lineage(), bases: RefCell::default() }
+        let rivals = Rivals::all(history.merger);
+        Self { history, settings, resolver, key, lineage: history.lineage(), rivals, bases: RefCell::default() }
     }
 
     pub(crate) fn replay(&self, scope: &ChangeSet) -> Result<Merged, Undecided> {
@@ -98,8 +101,14 @@ impl<'a> Whole<'a> {
         let mut merged = Merged { document, blind: plan.blind, ..Merged::default() };
         let (mut included, mut latest) = (pasts.of_all(plan.start.as_slice()), plan.start);
         for step in plan.steps {
-            let (base, incoming) = (self.base(step.base)?, self.value(step.last)?);
             let past = pasts.of(step.last);
+            let mut values =
+                StepValues { base: self.base(step.base)?, current: merged.document, incoming: self.value(step.last)? };
+            for rivals in &self.rivals {
+                rivals.align(self.history.merger, [&included, &past], &|change| self.value(change), &mut values)?;
+            }
+            let StepValues { base, current, incoming } = values;
+            merged.document = current;
             // A delete has missed an edit, even if that has lost a conflict and left the document as it was.
             if same(base.as_ref(), merged.document.as_ref()) && incoming.is_some() {
                 merged.document = incoming;

@@ -10,7 +10,7 @@ use crate::policy::{DocumentConflict, DocumentDecision, DocumentResolver, Questi
 /// Adds up `n`, and asks about `status` if both sides have changed it. A delete stays, with a question.
 struct Asking;
 
-const ASKING: Chooser<'static> = Chooser::Document(&Asking, "key");
+pub(super) const ASKING: Chooser<'static> = Chooser::Document(&Asking, "key");
 
 impl DocumentResolver for Asking {
     fn version(&self) -> PluginDigest {
@@ -38,18 +38,20 @@ impl DocumentResolver for Asking {
 }
 
 impl Replica {
-    fn asked(&self) -> Vec<String> {
+    pub(super) fn asked(&self) -> Vec<String> {
         self.document.assess_conflicts(ASKING).unwrap().questions.into_keys().collect()
     }
 
     fn answer(&mut self, path: &str, value: Value, chooser: Chooser<'_>) {
         let conflicts = [(path.to_owned(), Settled::Value(value))].into();
-        self.write_seen(&Write::Settle(Settlement { conflicts, notes: BTreeMap::new() }), chooser);
+        let viewed = self.view(chooser);
+        let basis = Basis::new(chooser, viewed.fallback.is_none()).comparing_answers(true);
+        self.write_on(&Write::Settle(Settlement { conflicts, notes: BTreeMap::new() }), &viewed, basis);
     }
 }
 
 /// A core with 1 + 2 + 1 valves, and an order that is both cancelled and completed.
-fn disputed(chooser: Chooser<'_>, settle: bool) -> [Replica; 3] {
+pub(super) fn disputed(chooser: Chooser<'_>, settle: bool) -> [Replica; 3] {
     let [mut core, mut ann, mut bob] = replicas(json!({"n": 0, "status": "open"}));
     core.write_seen(&Write::Patch(json!({"n": 1, "status": "cancelled"})), chooser);
     ann.write_seen(&Write::Patch(json!({"n": 2, "status": "completed"})), chooser);
@@ -119,4 +121,55 @@ fn settling_a_part_of_a_fallback_hides_nothing() {
         json!({"n": 4, "status": "completed"}),
         "a working resolver still finds all parts"
     );
+}
+
+/// Ann and Bob answer concurrently, and Bob later. Returns the core after both orders of arrival.
+fn answered_twice([mut core, mut ann, mut bob]: [Replica; 3], path: &str, answers: [&Value; 2]) -> Replica {
+    for (person, answer) in [&mut ann, &mut bob].into_iter().zip(answers) {
+        person.pull(&core);
+        person.answer(path, answer.clone(), ASKING);
+    }
+    let mut other = Replica { document: core.document.clone(), author: author("other"), now_ms: core.now_ms };
+    [&ann, &bob].into_iter().for_each(|person| core.accept(person, ASKING, false));
+    [&bob, &ann].into_iter().for_each(|person| other.accept(person, ASKING, false));
+    assert_eq!((core.view(ASKING), core.asked()), (other.view(ASKING), other.asked()));
+    assert_eq!(core.view(ASKING).fallback, None);
+    core
+}
+
+#[test]
+fn different_answers_raise_a_new_question() {
+    for settle in [false, true] {
+        let mut core = answered_twice(disputed(ASKING, settle), "/status", [&json!("completed"), &json!("cancelled")]);
+        assert_eq!(core.read_by(ASKING), json!({"n": 4, "status": "cancelled"}));
+        core.write_seen(&Write::Patch(json!({"n": 5})), ASKING);
+        let questions = core.document.assess_conflicts(ASKING).unwrap().questions;
+        assert!(format!("{:?}", questions["/status"]).contains("in different ways"), "{questions:?}");
+        core.answer("/status", json!("completed"), ASKING);
+        assert_eq!((core.asked(), core.read_by(ASKING)), (Vec::new(), json!({"n": 5, "status": "completed"})));
+    }
+}
+
+fn deleted_and_edited() -> [Replica; 3] {
+    let [mut core, mut ann, bob] = replicas(json!({"n": 0, "status": "open"}));
+    core.write_seen(&Write::Delete, ASKING);
+    ann.write_seen(&Write::Patch(json!({"n": 2})), ASKING);
+    core.accept(&ann, ASKING, false);
+    [core, ann, bob]
+}
+
+#[test]
+fn equal_answers_count_once() {
+    let core = answered_twice(disputed(ASKING, false), "/status", [&json!("cancelled"); 2]);
+    assert_eq!((core.asked(), core.read_by(ASKING)), (Vec::new(), json!({"n": 4, "status": "cancelled"})));
+    let revived = json!({"n": 2, "status": "open"});
+    let core = answered_twice(deleted_and_edited(), "", [&revived; 2]);
+    assert_eq!((core.asked(), core.read_by(ASKING)), (Vec::new(), revived));
+}
+
+#[test]
+fn a_document_beats_a_later_answer_that_deletes_it_and_a_person_is_asked() {
+    let revived = json!({"n": 2, "status": "open"});
+    let core = answered_twice(deleted_and_edited(), "", [&revived, &Value::Null]);
+    assert_eq!((core.asked(), core.read_by(ASKING)), (vec![String::new()], revived));
 }

@@ -41,7 +41,7 @@ fn judge(core: &mut Replica, writer: &Replica, since: &Version, chooser: Chooser
     let sent = writer.document.delta(since).unwrap();
     let taken = core.document.merge_from(&sent, &writer.author, START_MS + 1_000_000).unwrap();
     let (rule, merged) = (Guard::default(), core.view(chooser).view);
-    let check = RuleCheck { rule: &rule, key: "key", writer: "app:ann", roles: Vec::new() };
+    let check = RuleCheck { rule: &rule, key: "key", writer: "app:ann", roles: Vec::new(), template: None };
     let verdict = check.check_merged(&core.document, &[taken], chooser, (present.as_ref(), merged.as_ref()));
     verdict.inspect_err(|problem| assert_eq!(problem.detail, "No.")).ok().map(|()| rule.0.into_inner().unwrap())
 }

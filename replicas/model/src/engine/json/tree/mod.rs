@@ -255,7 +255,7 @@ impl<'a> Merger<'a> {
     }
 
     /// Orders concurrent changes by their effective times.
-    fn time(&self, change: usize) -> (i64, impl Ord + use<'a>) {
+    pub(crate) fn time(&self, change: usize) -> (i64, impl Ord + use<'a>) {
         let node = &self.graph.changes[change];
         (self.reader.corrections.get(&node.hash).copied().unwrap_or(node.time), self.graph.rank(change))
     }

@@ -1,0 +1,90 @@
+//! Undeletes a document. Unlike a creation, that continues its life: conflicts and questions stay open, and the edits of writers who
+//! never heard of the delete merge as before.
+//!
+//! An undelete is an edit that writes no field, so every release that reads the tree computes the same view.
+
+use automerge::{ChangeHash, ReadDoc as _};
+use serde_json::Value;
+
+use super::JsonDocument;
+use super::bytes::Changes;
+use super::choose::Detail;
+use super::graph::{Graph, overlap};
+use super::provenance::Provenance;
+use super::replay::annotate::{Edit, Extras};
+use super::replay::annotation::{Annotation, WriteKind};
+use super::write::Task;
+use crate::engine::{Delta, Error, WriteContext};
+use crate::policy::Chooser;
+
+impl JsonDocument {
+    /// Takes back all deletes. The caller must [repair](crate::engine::MergeDocument::repair) the document afterwards.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the document is not deleted, or has no content left. The document is unchanged.
+    #[doc(hidden)]
+    pub fn undelete(&mut self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Delta, Error> {
+        let refused = || Error::Refused { reason: "the document has no deleted content to bring back".to_owned() };
+        let deleted = self.document.get_heads();
+        let graph = self.detached().graph.of(&self.document);
+        let written = latest_writes(&graph, &deleted);
+        if !self.deleted || written.is_empty() {
+            return Err(refused());
+        }
+        let mut next = self.clone();
+        let mut changes = Changes::default();
+        let mut annotation = None;
+        if let Chooser::Document(..) = chooser {
+            annotation = Some(self.seen_before_deletes(&graph.hashes(&written), chooser)?.ok_or_else(refused)?);
+            // A replay takes an annotated change right after a delete for a creation.
+            changes.add(next.commit_repair(Extras::default(), &[], None, context)?);
+        }
+        changes.add(next.commit_undelete(annotation, None, context)?);
+        // The deletes have also ended the former lives, which are candidates of a conflict.
+        let past = graph.past(written);
+        for lives in graph.lives(&past, &[]).former {
+            let edits = graph.edits(&past).filter(|edit| overlap(&graph.changes[*edit].lives, &lives));
+            changes.add(next.commit_undelete(None, Some(&graph.hashes(&graph.latest(edits))), context)?);
+        }
+        next.count_deletes(deleted.into_iter().collect());
+        *self = next;
+        Ok(changes.encode())
+    }
+
+    pub(super) fn is_undelete(&self, hash: &ChangeHash) -> bool {
+        let operations = self.document.get_change_by_hash(hash).map(|change| change.decode().operations);
+        operations.is_some_and(|operations| Provenance::split(Annotation::split(&operations).1).0.undeletes)
+    }
+
+    /// Says that the writer saw the resolver's decision at these heads, and has left it as it was.
+    fn seen_before_deletes(&self, heads: &[ChangeHash], chooser: Chooser<'_>) -> Result<Option<Annotation>, Error> {
+        let decision = self.decide(Some(heads), chooser, Detail::View)?;
+        let Some(view) = decision.view else { return Ok(None) };
+        let seen = Value::Object(view.object()?);
+        let edit = Edit { content: self.present(None).into(), wanted: seen.clone(), seen };
+        let kind = if decision.fallback.is_some() { WriteKind::Blind } else { WriteKind::Edit };
+        let mut annotation =
+            Annotation { questions: Some(decision.questions.record()), ..edit.annotation(kind, false) };
+        annotation.deciders.add(chooser.version().filter(|_| decision.is_replayed));
+        Ok(Some(annotation))
+    }
+
+    fn commit_undelete(
+        &mut self,
+        annotation: Option<Annotation>,
+        heads: Option<&[ChangeHash]>,
+        context: &WriteContext<'_>,
+    ) -> Result<Changes, Error> {
+        let provenance = Provenance { undeletes: true, ..Provenance::default() };
+        let extras = Extras { provenance, annotation, is_needed: true, ..Extras::default() };
+        let settings = self.settings.clone();
+        Ok(self.commit_with(&Task::at_paths(&[], &settings.text), &extras, 0, heads, context)?.unwrap_or_default())
+    }
+}
+
+/// The latest edits and settlements before these heads.
+fn latest_writes(graph: &Graph, heads: &[ChangeHash]) -> Vec<usize> {
+    let past = graph.past(graph.numbers(heads));
+    let writes = graph.writes.keys().copied();
+    graph.latest(writes.filter(|change| graph.is_in(*change, &past) && !graph.changes[*change].deletes()))
+}

@@ -29,6 +29,8 @@ const FATES_MAX: usize = OFFERS_MAX + 2 * REPORTED_TICKETS_MAX;
 
 /// From this version of the protocol on, messages can have additions.
 pub const PROTOCOL: u16 = 3;
+/// From this version on, an answer to a question records its value. A core speaks it once its linked clusters do too.
+pub const ANSWERS_PROTOCOL: u16 = 4;
 /// The kind of refusal for a hello whose edge cannot move to this cluster yet. Older edges get HTTP 503 instead.
 pub const MOVE_WAITS: &str = "move-waits";
 /// The kind of refusal for a pull that names other rights than its sender has. The edge gets them with its next hello.

@@ -15,6 +15,8 @@ pub mod clock;
 mod compact;
 mod compat;
 mod compression;
+#[doc(hidden)]
+pub mod creation;
 pub mod echo;
 #[cfg(not(target_family = "wasm"))]
 pub mod edge_key;

@@ -45,7 +45,7 @@ static NEXT_RELEASE: AtomicBool = AtomicBool::new(false);
 /// The newest version of the protocol that this program speaks. Edge and core use the newest one that both speak.
 #[must_use]
 pub fn newest_protocol() -> u16 {
-    crate::envelope::PROTOCOL + u16::from(cfg!(debug_assertions) && NEXT_RELEASE.load(Ordering::Relaxed))
+    crate::envelope::ANSWERS_PROTOCOL + u16::from(cfg!(debug_assertions) && NEXT_RELEASE.load(Ordering::Relaxed))
 }
 
 /// Lets this process speak one more version of the protocol, for tests of upgrades. Has no effect in a release build.

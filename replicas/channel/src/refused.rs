@@ -29,7 +29,7 @@ use skerry_model::document::{self, View};
 use skerry_model::limits::TRANSACTION_DOCUMENTS_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
-use skerry_model::{ClusterId, Nonce, ShardId, Timeline, cbor};
+use skerry_model::{ClusterId, Nonce, Scn, ShardId, Timeline, cbor};
 
 use crate::bounded;
 use crate::change::{self, Original, with_field};
@@ -127,6 +127,9 @@ pub struct RefusedWrite {
     pub edit: Edit,
     /// Whether the write had `If-None-Match: *`.
     pub is_create_only: bool,
+    /// The [cursor](crate::creation::SelectedCreation::cursor) of an edge with a selector that saw no document.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cursor: Option<Scn>,
 }
 
 /// What the writer saw.
@@ -307,6 +310,7 @@ mod tests {
                 base: Base::None,
                 edit: edit.clone(),
                 is_create_only: false,
+                cursor: None,
             };
             RefusedWork { time_ms: 0, refusal: Refusal::already_exists(), writes: edits.iter().map(write).collect() }
                 .check()

@@ -488,7 +488,7 @@ pub fn authorize_route(principal: Principal, needed: Needed, uri: &Uri) -> Resul
             ["v1", "changes" | "conflicts"]
                 | ["v1", "collections", _, "documents" | "query"]
                 | ["v1", "collections", _, "documents", _]
-                | ["v1", "collections", _, "documents", _, "conflicts" | "operations" | "history"]
+                | ["v1", "collections", _, "documents", _, "conflicts" | "operations" | "history" | "undelete"]
         ),
         // The edge of a user who has lost all rights must hear of that.
         Needed::Some(None) if principal.user().is_some() => {
@@ -606,7 +606,7 @@ pub fn of_shared_routes(method: &Method, uri: &Uri, segments: &[&str]) -> Result
         ["v1", "collections", collection, "documents", _, "attachments", _] => Needed::Some(Some(collection.parse()?)),
         ["v1", "sync", "ticket"] if !is_read => Needed::Some(None),
         ["v1", "collections", collection, "documents", key]
-        | ["v1", "collections", collection, "documents", key, "conflicts" | "operations" | "history"] => {
+        | ["v1", "collections", collection, "documents", key, "conflicts" | "operations" | "history" | "undelete"] => {
             let part = Some(Entry { collection: collection.parse()?, prefix: (*key).to_owned() });
             Needed::Right(if is_read { Right::Read(part) } else { Right::Write(part) })
         }

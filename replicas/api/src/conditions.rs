@@ -35,6 +35,7 @@ pub(crate) fn check_supported(request: &Request) -> Result<(), Problem> {
     let Some(name) = [IF_MATCH, IF_NONE_MATCH].into_iter().find(is_sent) else { return Ok(()) };
     let advice = match path.split('/').skip(1).collect::<Vec<_>>()[..] {
         ["v1", "collections", _, "documents", _, "erase" | "erase-history"] => "an erasure concerns all versions",
+        ["v1", "collections", _, "documents", _, "undelete"] => "name the deleted version as etag in the body",
         ["v1", "collections", _, "documents", _, "attachments"] => "give it to the write that names the file",
         ["v1", "collections", _]
         | ["v1", "collections", _, "schema" | "rule"]

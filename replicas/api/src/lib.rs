@@ -88,6 +88,8 @@ mod tcp;
 pub mod tickets;
 pub mod transactions;
 pub mod transport;
+#[doc(hidden)]
+pub mod undelete;
 #[cfg(feature = "http")]
 pub mod wait;
 #[cfg(feature = "http")]

@@ -29,13 +29,16 @@ pub struct Settings {
     pub rule: Option<PluginName>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expiry: Option<ExpiryRule>,
+    /// The role that may discard refused work.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reviewers: Option<String>,
 }
 
 impl Settings {
     /// The settings of a collection that was just created.
     #[must_use]
     pub const fn bare(options: CollectionSpec) -> Self {
-        Self { options, schema: None, indexes: Vec::new(), rule: None, expiry: None }
+        Self { options, schema: None, indexes: Vec::new(), rule: None, expiry: None, reviewers: None }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Requests about erasure, expiry and sizes.
+//! Requests about undeletes, erasure, expiry and sizes.
 
 use std::collections::BTreeSet;
 
@@ -13,6 +13,7 @@ use super::{CATALOG_TIMEOUT, Client, Error, collection_path, document_path, esca
 use crate::lifecycle::{
     CollectionSize, ErasedKeySet, ErasedKeys, ErasedPage, ErasureStatus, ExpiryRule, ExpiryStatus, Incarnation,
 };
+use crate::undelete::{UndeleteRequest, Undeleted};
 
 #[doc(hidden)]
 impl Client {
@@ -30,6 +31,14 @@ impl Client {
             _ => post(collection_path(collection)).json(&ErasedKeys { keys }),
         };
         self.send(request.timeout(CATALOG_TIMEOUT)).await.map(drop)
+    }
+
+    /// `None` from a core that cannot undelete yet.
+    pub async fn undelete(&self, at: &Address, request: &UndeleteRequest) -> Result<Option<Undeleted>, Error> {
+        match self.send(Request::new(Method::POST, format!("{}/undelete", document_path(at))).json(request)).await {
+            Err(error) if is_unknown_route(&error) => Ok(None),
+            answer => answer?.json().map(Some),
+        }
     }
 
     pub async fn erasure_status(&self, at: Option<&Address>) -> Result<ErasureStatus, Error> {

@@ -4,11 +4,12 @@ use axum::http::Method;
 use skerry_model::{CollectionName, Origin};
 
 use super::exchange::Request;
+use super::transactions::is_unknown_route;
 use super::{Client, Error, collection_path, escaped};
 use crate::bodies::{
     ClusterName, Collection, NewHome, NewLink, Replica, Replicas, StrandedDocument, StrandedDocuments,
 };
-use crate::claims::{AllStranded, StrandedWithClaim};
+use crate::claims::{AllStranded, Decisions, FieldChoice, Reviewers, StrandedWithClaim, WorkPreview};
 use crate::limits::CATALOG_TIMEOUT;
 
 /// What an operator can do to a replica.
@@ -118,6 +119,62 @@ impl Client {
     /// [`Error`]. After a refusal the entry stays in the list.
     pub async fn apply_stranded_document(&self, id: &str) -> Result<(), Error> {
         self.send(Request::new(Method::POST, format!("/v1/stranded-documents/{}/apply", escaped(id)))).await.map(drop)
+    }
+
+    #[doc(hidden)]
+    pub async fn apply_fields(&self, id: &str, choice: &FieldChoice) -> Result<(), Error> {
+        let request = Request::new(Method::POST, format!("/v1/stranded-documents/{}/apply-fields", escaped(id)));
+        self.send(request.json(choice)).await.map(drop)
+    }
+
+    /// `None` from an older node.
+    #[doc(hidden)]
+    pub async fn preview_work(&self, id: &str) -> Result<Option<WorkPreview>, Error> {
+        match self.send(Request::get(format!("/v1/stranded-documents/{}/preview", escaped(id)))).await {
+            Err(error) if is_unknown_route(&error) => Ok(None),
+            answer => answer?.json().map(Some),
+        }
+    }
+
+    #[doc(hidden)]
+    pub async fn decided_work(&self, after: Option<&str>, limit: usize) -> Result<Decisions, Error> {
+        let after = after.map_or_else(String::new, |after| format!("&after={}", escaped(after)));
+        self.send(Request::get(format!("/v1/decided-work?limit={limit}{after}"))).await?.json()
+    }
+
+    /// Calls `each` with all discarded work whose content the core still keeps. An older node keeps none.
+    #[doc(hidden)]
+    pub async fn for_each_discarded(
+        &self,
+        limit: usize,
+        mut each: impl FnMut(&StrandedWithClaim),
+    ) -> Result<(), Error> {
+        let mut after = None::<String>;
+        loop {
+            let mut page = match self.decided_work(after.as_deref(), limit).await {
+                Err(error) if is_unknown_route(&error) => return Ok(()),
+                page => page?.decided,
+            };
+            page.iter().filter_map(|decision| decision.entry.as_ref()).for_each(&mut each);
+            let Some(last) = page.pop() else { return Ok(()) };
+            after = Some(last.id);
+        }
+    }
+
+    #[doc(hidden)]
+    pub async fn delete_decided_content(&self, id: &str) -> Result<(), Error> {
+        self.send(Request::new(Method::DELETE, format!("/v1/decided-work/{}/content", escaped(id)))).await.map(drop)
+    }
+
+    /// `None` lets every writer discard refused work again.
+    #[doc(hidden)]
+    pub async fn set_reviewers(&self, collection: &CollectionName, role: Option<&str>) -> Result<(), Error> {
+        let path = format!("{}/reviewers", collection_path(collection));
+        let request = match role {
+            Some(role) => Request::new(Method::PUT, path).json(&Reviewers { role: role.to_owned() }),
+            None => Request::new(Method::DELETE, path),
+        };
+        self.send(request.timeout(CATALOG_TIMEOUT)).await.map(drop)
     }
 
     #[doc(hidden)]

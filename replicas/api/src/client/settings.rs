@@ -65,6 +65,7 @@ impl Client {
             indexes: indexes.map(|index| IndexDefinition { name: index.name, fields: index.fields }).collect(),
             rule: if_known(self.rule(name, as_of).await)?,
             expiry,
+            reviewers: None,
         })
     }
 }

@@ -57,6 +57,7 @@ pub(super) struct Run<'a> {
     output: Output,
     bar: ProgressBar,
     left_out: Cell<u64>,
+    has_warned: Cell<bool>,
 }
 
 impl BulkChange<'_> {
@@ -125,16 +126,31 @@ impl<'a> Run<'a> {
     ) -> Result<Self, Error> {
         let template = client.collection(collection).await?.spec.template.unwrap_or_default();
         let writer = (!is_dry_run).then(|| BatchWriter::new(client, collection, None));
-        Ok(Self { writer, template, output, bar: counter(), left_out: Cell::new(0) })
+        Ok(Self { writer, template, output, bar: counter(), left_out: Cell::new(0), has_warned: Cell::new(false) })
     }
 
     /// Counts a write of a dry run, and shows the first ones. A delete shows the `present` document.
     pub(super) fn preview(&self, write: &PlannedWrite, present: impl FnOnce() -> Document) {
-        if self.writer.is_none() {
+        if self.is_dry_run() {
             let verb = if write.result.is_some() { "becomes" } else { "is deleted:" };
             count_example(&self.bar, self.output, || {
                 format!("{} {verb} {}", write.key, Value::Object(write.result.clone().unwrap_or_else(present)))
             });
+        }
+    }
+
+    pub(super) const fn is_dry_run(&self) -> bool {
+        self.writer.is_none()
+    }
+
+    /// Counts a write that needs no batch. A dry run shows the first ones.
+    pub(super) fn count(&self, example: impl FnOnce() -> String) {
+        if self.is_dry_run() { count_example(&self.bar, self.output, example) } else { self.bar.inc(1) }
+    }
+
+    pub(super) fn warn_once(&self, warning: &str) {
+        if !self.has_warned.replace(true) {
+            self.bar.suspend(|| self.output.warn(warning));
         }
     }
 

@@ -1,5 +1,6 @@
 //! The command `undo`. For each write in a journal, the last one first, it finds the version before it in the history, and writes
-//! that again if the document is still as the write has left it.
+//! that again if the document is still as the write has left it. A delete is taken back by the core instead, which keeps the conflicts and
+//! the history of the document.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -8,19 +9,23 @@ use std::path::Path;
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use skerry_model::problem::ProblemKind;
-use skerry_model::request::{Address, ETag};
+use skerry_model::request::{Address, DocumentChange, ETag};
 
 use super::Error;
 use super::bulk::Run;
 use super::journal::{self, Batches, Entry, Header, digest};
 use super::limits::{SINGLE_WRITES_IN_FLIGHT_MAX, UNDO_VERSIONS_MAX, UNDONE_AT_ONCE_MAX};
 use super::plan::{PlannedWrite, Seen};
+use super::writer::is_about_the_document;
 use crate::bodies::PastVersion;
 use crate::cli::Output;
 use crate::client::{self, Client};
+use crate::undelete::{UndeleteRequest, Undeleted};
 
 const CHANGED: &str = "it was changed since";
 const FORGOTTEN: &str = "its earlier version is erased, older than the history window, or hidden from this token";
+const CREATED_ANEW: &str = "the core cannot undelete some documents, so they are created anew: their open conflicts are gone, and \
+                            unsent edits of edges will be listed as conflicts";
 const UNKNOWN_ID: &str = "this user has no such id on this machine: `skerry undo` lists the ids";
 
 /// Undo one import or bulk change, and keep all later writes
@@ -67,7 +72,11 @@ pub async fn undo(client: &Client, path: &Path, is_dry_run: bool, output: Output
     let ended = async {
         while let Some(entries) = batches.take_last().map_err(unreadable)? {
             for entries in entries.chunks(UNDONE_AT_ONCE_MAX) {
-                let plans = stream::iter(entries).map(|entry| plan(client, &header, entry, &run));
+                let plans =
+                    stream::iter(entries).map(async |entry| match undelete(client, &header, entry, &run).await? {
+                        true => Ok(None),
+                        false => plan(client, &header, entry, &run).await,
+                    });
                 let writes: Vec<_> = plans.buffered(SINGLE_WRITES_IN_FLIGHT_MAX).try_collect().await?;
                 run.write(writes.into_iter().flatten().collect()).await?;
             }
@@ -75,6 +84,21 @@ pub async fn undo(client: &Client, path: &Path, is_dry_run: bool, output: Output
         Ok(())
     };
     run.finish(["revert", "reverted"], ended.await)
+}
+
+/// Returns `false` if the entry is no delete, or if only the history can tell what to do about it.
+async fn undelete(client: &Client, header: &Header, entry: &Entry, run: &Run<'_>) -> Result<bool, client::Error> {
+    let Some(etag) = entry.before.clone().filter(|_| entry.digest.is_none()) else { return Ok(false) };
+    let at = Address { collection: header.collection.clone(), key: entry.key.clone() };
+    match client.undelete(&at, &UndeleteRequest { etag, dry_run: run.is_dry_run() }).await {
+        Ok(Some(Undeleted { change: DocumentChange::Unchanged })) => {}
+        Ok(Some(_)) => run.count(|| format!("{} is undeleted", entry.key)),
+        Ok(None) => return Ok(false),
+        Err(error) if error.problem().is_some_and(|it| it.kind == ProblemKind::PreconditionFailed) => return Ok(false),
+        Err(error) if is_about_the_document(&error) => run.leave_out(&entry.key, &error.to_string()),
+        Err(error) => return Err(error),
+    }
+    Ok(true)
 }
 
 async fn plan(
@@ -104,6 +128,9 @@ async fn plan(
     }
     let write =
         past.revert(entry, header.began).inspect_err(|reason| run.leave_out(&entry.key, reason)).unwrap_or(None);
+    if write.as_ref().is_some_and(|write| write.seen == Seen::NoDocument) {
+        run.warn_once(CREATED_ANEW);
+    }
     Ok(write.inspect(|write| run.preview(write, || past.versions[0].value.clone().unwrap_or_default())))
 }
 

@@ -165,6 +165,11 @@ async fn copy_settings(client: &Client, from: &CollectionName, to: &CollectionNa
     for index in client.indexes(from).await?.indexes {
         client.create_index(to, &IndexDefinition { name: index.name, fields: index.fields }).await?;
     }
+    if let (Some(role), None) =
+        (client.settings(from, None).await?.reviewers, client.settings(to, None).await?.reviewers)
+    {
+        client.set_reviewers(to, Some(&role)).await?;
+    }
     let status = client.expiry(from).await?;
     if let (Some(expiry), None, None) = (status.expiry, status.paused, client.expiry(to).await?.expiry) {
         client.set_expiry(to, Some(&expiry)).await?;

@@ -14,6 +14,7 @@ use skerry_api::client::{self, Client};
 use skerry_api::lifecycle::{CollectionSize, ExpiryStatus};
 use skerry_api::rules::{RuleCandidate, RuleTrial};
 use skerry_api::settings::Settings;
+use skerry_channel::rights::AnyRight;
 use skerry_model::automerge_id::Inbox;
 use skerry_model::limits::TEMPLATE_BYTES_MAX;
 use skerry_model::policy::Policy;
@@ -80,6 +81,22 @@ pub(super) enum Collection {
         #[arg(add = complete::collections())]
         collection: CollectionName,
     },
+    /// Let only one role, administrators and the writer discard the refused work of a collection
+    #[command(after_help = "Example:\n  skerry collection set-reviewers orders office")]
+    SetReviewers {
+        /// Name of the collection
+        #[arg(add = complete::collections())]
+        collection: CollectionName,
+        /// Name of the role, as in the right role:ROLE
+        role: String,
+    },
+    /// Let everybody who may write a document discard its refused work
+    #[command(after_help = "Example:\n  skerry collection remove-reviewers orders")]
+    RemoveReviewers {
+        /// Name of the collection
+        #[arg(add = complete::collections())]
+        collection: CollectionName,
+    },
     /// Count the documents and bytes of collections, and the entries and bytes of their indexes
     #[command(after_help = "Example:\n  skerry collection sizes")]
     Sizes {
@@ -97,7 +114,7 @@ pub(super) enum Collection {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Copy a collection with its documents, policy, schema, write rule, indexes and expiry
+    /// Copy a collection with its documents, policy, schema, write rule, indexes, expiry and reviewers
     #[command(after_help = "Example:\n  skerry collection copy orders orders-test")]
     Copy {
         /// Name of the collection
@@ -155,6 +172,9 @@ pub(super) struct Create {
     /// Keep the collection in this cluster. Otherwise all linked clusters get it
     #[arg(long)]
     local: bool,
+    /// Let only this role, administrators and the writer discard refused work
+    #[arg(long, value_name = "ROLE", value_parser = role)]
+    reviewers: Option<String>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -188,19 +208,22 @@ impl Collection {
         match self {
             Self::Create(create) => {
                 let created = patiently("creating", create.run(client)).await?;
+                if let Some(role) = &create.reviewers {
+                    patiently("changing", client.set_reviewers(&create.collection, Some(role))).await?;
+                }
                 output.show(&created, |created| format!("created {}", created.name))?;
             }
             Self::List => list_collections(client, output).await.map_err(Error::List)?,
             Self::Show { collection } => {
                 let found = patiently("reading", client.collection(collection)).await?;
                 // The commands `schema` and `index` show the others.
-                let Settings { rule, expiry, options: _, schema: _, indexes: _ } =
+                let Settings { rule, expiry, reviewers, options: _, schema: _, indexes: _ } =
                     patiently("reading", client.settings(collection, None)).await?;
                 let expiry = match expiry {
                     Some(_) => patiently("reading", client.expiry(collection)).await?,
                     None => ExpiryStatus::default(),
                 };
-                output.show(&Shown { collection: found, rule, expiry }, show)?;
+                output.show(&Shown { collection: found, rule, expiry, reviewers }, show)?;
             }
             Self::SetPolicy { collection, policy } => {
                 let policy = policy.resolve(client).await?;
@@ -231,6 +254,16 @@ impl Collection {
             Self::RemoveExpiry { collection } => {
                 patiently("changing", client.set_expiry(collection, None)).await?;
                 output.show(&ExpiryStatus::default(), |_| format!("{collection} has no expiry"))?;
+            }
+            Self::SetReviewers { collection, role } => {
+                patiently("changing", client.set_reviewers(collection, Some(role))).await?;
+                let set = serde_json::json!({ "collection": collection, "reviewers": role });
+                output.show(&set, |_| format!("the role {role} reviews the refused work of {collection}"))?;
+            }
+            Self::RemoveReviewers { collection } => {
+                patiently("changing", client.set_reviewers(collection, None)).await?;
+                let removed = serde_json::json!({ "collection": collection, "reviewers": null });
+                output.show(&removed, |_| format!("{collection} has no reviewers"))?;
             }
             Self::Sizes { collections } => {
                 output.show(&patiently("counting", sizes(client, collections)).await?, |all| show_sizes(all))?
@@ -369,9 +402,16 @@ struct Shown {
     rule: Option<PluginName>,
     #[serde(flatten)]
     expiry: ExpiryStatus,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reviewers: Option<String>,
 }
 
-fn show(Shown { collection, rule, expiry }: &Shown) -> String {
+/// A wrong name must not leave a new collection without its reviewers.
+fn role(name: &str) -> Result<String, String> {
+    format!("role:{name}").parse::<AnyRight>().map(|_| name.to_owned()).map_err(|error| error.to_string())
+}
+
+fn show(Shown { collection, rule, expiry, reviewers }: &Shown) -> String {
     let mut table = Table::default();
     table.row([&"collection", &collection.name]);
     table.row([&"policy", &collection.spec.policy]);
@@ -391,6 +431,9 @@ fn show(Shown { collection, rule, expiry }: &Shown) -> String {
         let paused = expiry.paused.as_ref().map(|reason| format!("; paused, because {reason}"));
         let waiting = expiry.waiting.map(|count| format!("; {count} overdue, waiting for a person"));
         table.row([&"expiry", &(expiry::describe(rule) + &paused.or(waiting).unwrap_or_default())]);
+    }
+    if let Some(role) = reviewers {
+        table.row([&"reviewers", role]);
     }
     if let Some(template) = &collection.spec.template {
         table.row([&"template", &serde_json::Value::Object(template.clone())]);

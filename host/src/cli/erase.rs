@@ -86,22 +86,30 @@ impl Erase {
             (Err(Error::Client(error)), Some(key)) if is_deleted(&error) && !self.history => vec![key.clone()],
             (keys, _) => keys?,
         };
-        let work = if self.filter.is_some() && !self.history {
-            matching_work(client, collection, &filter).await?
-        } else {
-            Vec::new()
+        let work_filter = match self.filter.is_some() && !self.history {
+            true => {
+                Some(WorkFilter { client, collection, query: Query::new(collection, &Find::matching(filter.clone()))? })
+            }
+            false => None,
+        };
+        let (work, discarded) = match &work_filter {
+            Some(work) => (work.listed().await?, work.discarded().await?),
+            None => Default::default(),
         };
         let entries = format!(
             "{} of refused work",
             if work.len() == 1 { "1 entry".to_owned() } else { format!("{} entries", work.len()) }
         );
-        let and_work = if work.is_empty() { String::new() } else { format!(", and discard {entries}") };
+        let mut and_work = if work.is_empty() { String::new() } else { format!(", and discard {entries}") };
+        if !discarded.is_empty() {
+            and_work += ", and delete the matching content of discarded work";
+        }
         if self.dry_run {
             let sentence = format!("would erase {}{and_work}", self.name(keys.len()));
             return Ok(output.show(&json!({ "would_erase": keys.len() }), |_| sentence)?);
         }
         let counted = keys.len();
-        if (counted > 0 || !work.is_empty()) && !self.yes {
+        if counted + work.len() + discarded.len() > 0 && !self.yes {
             if !is_confirmed(&format!("Erase {} of {collection} for good{and_work}?", self.name(counted)))? {
                 return Err(Error::NotConfirmed);
             }
@@ -117,6 +125,12 @@ impl Erase {
         }
         if !work.is_empty() {
             output.note(&format!("discarded {entries}"));
+        }
+        // A discard keeps the content for a while, also the one above.
+        if let Some(work) = &work_filter {
+            for id in work.discarded().await? {
+                client.delete_decided_content(&id).await?;
+            }
         }
         let bar = counter();
         // A request without keys finishes an interrupted erasure, whose documents no filter finds any more.
@@ -175,29 +189,46 @@ fn is_deleted(error: &skerry_api::client::Error) -> bool {
     error.problem().is_some_and(|problem| problem.kind == ProblemKind::CollectionNotFound)
 }
 
-/// The ids of the entries that wait for a person and would match a filter. Their keys may belong to other documents, or to none.
-async fn matching_work(client: &Client, collection: &CollectionName, filter: &Value) -> Result<Vec<String>, Error> {
-    let query = Query::new(collection, &Find::matching(filter.clone()))?;
-    let matches = |name: &CollectionName, key: &DocumentKey, value: &Option<Map<String, Value>>| {
-        name == collection
-            && value.as_ref().and_then(|value| View::of(value).ok()).is_some_and(|view| query.matches(key, &view))
-    };
-    let is_match = |StrandedWithClaim { document, claim }: &&StrandedWithClaim| {
+/// Finds the entries that would match a filter. Their keys may belong to other documents, or to none.
+struct WorkFilter<'a> {
+    client: &'a Client,
+    collection: &'a CollectionName,
+    query: Query,
+}
+
+impl WorkFilter<'_> {
+    fn matches(&self, StrandedWithClaim { document, claim }: &StrandedWithClaim) -> bool {
+        let matches = |name: &CollectionName, key: &DocumentKey, value: &Option<Map<String, Value>>| {
+            let view = value.as_ref().and_then(|value| View::of(value).ok());
+            name == self.collection && view.is_some_and(|view| self.query.matches(key, &view))
+        };
         let mut writes = claim.iter().flat_map(|claim| &claim.writes);
         matches(&document.collection, &document.key, &document.value)
             || writes.any(|write| {
                 [&write.value, &write.base].into_iter().any(|it| matches(&write.collection, &write.key, it))
             })
-    };
-    let mut ids = Vec::new();
-    let mut after = None;
-    loop {
-        let page = client.all_stranded(after.as_deref(), STRANDED_LIMIT_MAX).await?;
-        ids.extend(page.stranded.iter().filter(is_match).map(|entry| entry.document.id.clone()));
-        after = page.after;
-        if after.is_none() {
-            return Ok(ids);
+    }
+
+    /// The ids of the entries that wait for a person.
+    async fn listed(&self) -> Result<Vec<String>, Error> {
+        let mut ids = Vec::new();
+        let mut after = None;
+        loop {
+            let page = self.client.all_stranded(after.as_deref(), STRANDED_LIMIT_MAX).await?;
+            ids.extend(page.stranded.iter().filter(|entry| self.matches(entry)).map(|entry| entry.document.id.clone()));
+            after = page.after;
+            if after.is_none() {
+                return Ok(ids);
+            }
         }
+    }
+
+    /// The ids of the discarded entries whose content is still kept.
+    async fn discarded(&self) -> Result<Vec<String>, Error> {
+        let mut ids = Vec::new();
+        let add = |entry: &StrandedWithClaim| ids.extend(self.matches(entry).then(|| entry.document.id.clone()));
+        self.client.for_each_discarded(STRANDED_LIMIT_MAX, add).await?;
+        Ok(ids)
     }
 }
 

@@ -165,6 +165,10 @@ impl Form {
         self.0.get(name).map_or("", |text| text.trim())
     }
 
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
     pub(crate) fn parsed<T: FromStr<Err: Display>>(&self, name: &str) -> Result<T, Problem> {
         self.text(name).parse().map_err(|error| malformed(format!("the {name} is not valid: {error}")))
     }

@@ -144,6 +144,7 @@ pub(crate) enum Action {
     SetRule { collection: CollectionName, etag: ETag },
     TryRule { collection: CollectionName },
     ApplyWork { id: String },
+    ApplyFields { id: String },
     DiscardWork { id: String },
     Drain,
     Transfer,

@@ -1,12 +1,13 @@
-//! `/v1/collections/{c}/settings`.
+//! `/v1/collections/{c}/settings` and `…/reviewers`.
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::StatusCode;
-use axum::routing::get;
+use axum::routing::{get, put};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
+use skerry_api::claims::Reviewers;
 use skerry_api::extract::{Named, Parameters};
 use skerry_api::limits::SCHEMA_BODY_BYTES_MAX;
 use skerry_api::openapi::OpenApi;
@@ -25,10 +26,13 @@ use crate::documents::requests::NOW;
 use crate::lifecycle::rule_of;
 use crate::shard::catalog::settings::CollectionSettings;
 
+const REVIEWERS: &str = "/v1/collections/{collection}/reviewers";
 const BODY_BYTES_MAX: usize = collections::BODY_BYTES_MAX + SCHEMA_BODY_BYTES_MAX;
 
 pub(super) fn routes(services: Services) -> Router {
-    let routes = Router::new().route(SETTINGS, get(show).put(restore));
+    let set = |services, Named(name), JsonBody(Reviewers { role })| set_reviewers(services, name, Some(role));
+    let remove = |services, Named(name)| set_reviewers(services, name, None);
+    let routes = Router::new().route(SETTINGS, get(show).put(restore)).route(REVIEWERS, put(set).delete(remove));
     routes.layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).with_state(services)
 }
 
@@ -39,6 +43,19 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     let mut restore = api.put(SETTINGS, "Creates a collection with all its settings, and begins its restore");
     restore.query::<RestoreParameters>().takes::<Settings>().answers_empty(204);
     restore.problems(&[CollectionExists, CollectionNotFound, NotWritableHere, PluginNotFound, Refused]);
+    let mut set = api.put(REVIEWERS, "Names the role that may discard refused work");
+    set.takes::<Reviewers>().answers_empty(204).problems(&[CollectionNotFound, NotWritableHere, Refused]);
+    let mut remove = api.delete(REVIEWERS, "Lets every writer discard refused work");
+    remove.answers_empty(204).problems(&[CollectionNotFound, NotWritableHere]);
+}
+
+async fn set_reviewers(
+    State(Services { documents, .. }): State<Services>,
+    name: CollectionName,
+    role: Option<String>,
+) -> Result<StatusCode, ProblemResponse> {
+    documents.set_reviewers(name, role).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -57,7 +74,7 @@ async fn show(
     Parameters(ShowParameters { as_of }): Parameters<ShowParameters>,
 ) -> Result<Json<Settings>, ProblemResponse> {
     let moment = as_of.filter(|moment| moment != NOW).map(Moment);
-    let CollectionSettings { options, schema, indexes, rule, expiry } =
+    let CollectionSettings { options, schema, indexes, rule, expiry, reviewers } =
         documents.settings(&name, moment.as_ref()).await?;
     Ok(Json(Settings {
         options: spec_of(options),
@@ -65,6 +82,7 @@ async fn show(
         indexes,
         rule,
         expiry: expiry.as_ref().map(rule_of),
+        reviewers,
     }))
 }
 
@@ -93,7 +111,7 @@ async fn restore(
 
 /// Makes the checks that the routes for single settings make before they change the catalog.
 async fn checked(services: &Services, settings: Settings) -> Result<CollectionSettings, Problem> {
-    let Settings { options, schema, indexes, rule, expiry } = settings;
+    let Settings { options, schema, indexes, rule, expiry, reviewers } = settings;
     let options = checked_options(options)?;
     let catalog = services.node.newest_catalog().await?;
     services.plugins.check_policy(&catalog, &options.policy).await?;
@@ -101,13 +119,14 @@ async fn checked(services: &Services, settings: Settings) -> Result<CollectionSe
     let schema = schema.map(|schema| View::of(&document::check(Value::Object(schema))?)).transpose()?;
     services.documents.check_schema(schema.as_ref()).await?;
     let expiry = expiry.map(|rule| services.lifecycle().checked_expiry(rule)).transpose()?;
-    Ok(CollectionSettings { options, schema, indexes, rule, expiry })
+    Ok(CollectionSettings { options, schema, indexes, rule, expiry, reviewers })
 }
 
 /// Whether a collection keeps all its settings. The catalog itself refuses other options and indexes, and drops no index.
 fn only_adds(present: &CollectionSettings, new: &CollectionSettings) -> bool {
-    let CollectionSettings { schema, rule, expiry, options: _, indexes: _ } = present;
+    let CollectionSettings { schema, rule, expiry, reviewers, options: _, indexes: _ } = present;
     (schema.is_none() || *schema == new.schema)
+        && (reviewers.is_none() || *reviewers == new.reviewers)
         && (rule.is_none() || *rule == new.rule)
         && (expiry.is_none() || expiry.as_ref().map(rule_of) == new.expiry.as_ref().map(rule_of))
 }

@@ -10,15 +10,19 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::{get, post};
+use axum::routing::{delete, get, post};
 use axum::{Extension, Router};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use skerry_api::access::Principal;
 use skerry_api::bodies::{StrandedDocument, Wanted};
-use skerry_api::claims::{AllStranded, Claim, ClaimedWrite, REFUSED_AT_EDGE, StrandedWithClaim};
+use skerry_api::claims::{
+    AllStranded, Claim, ClaimedWrite, Decisions, FieldChoice, REFUSED_AT_EDGE, StrandedWithClaim, WorkDecision,
+    WorkPreview,
+};
 use skerry_api::extract::{Named, Parameters};
 use skerry_api::openapi::OpenApi;
+use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::Json;
 use skerry_channel::refused::{Edit, RefusedWork, RefusedWrite};
@@ -31,16 +35,26 @@ use crate::access::AccessService;
 use crate::api::limits::{STRANDED_LIMIT_DEFAULT, STRANDED_LIMIT_MAX};
 use crate::documents::refused::{WorkPage, not_listed};
 use crate::node::Node;
+use crate::shard::keys::decided::{DecidedWork, WorkOutcome};
 use crate::shard::keys::refused::ListedWork;
 use crate::shard::keys::stranded;
+use crate::transactions::refused::ChosenFields;
 
 const APPLY: &str = "/v1/stranded-documents/{entry}/apply";
+const APPLY_FIELDS: &str = "/v1/stranded-documents/{entry}/apply-fields";
+const PREVIEW: &str = "/v1/stranded-documents/{entry}/preview";
+const DECIDED: &str = "/v1/decided-work";
+const DECIDED_CONTENT: &str = "/v1/decided-work/{entry}/content";
 
 pub(super) fn routes(services: Services) -> Router {
     Router::new()
         .route("/v1/stranded-documents", get(list))
         .route("/v1/stranded-documents/{entry}", get(show).delete(discard))
-        .route(APPLY, post(apply))
+        .route(APPLY, post(|services, sender, id| apply(services, sender, id, ChosenFields::new())))
+        .route(APPLY_FIELDS, post(apply_fields))
+        .route(PREVIEW, get(preview))
+        .route(DECIDED, get(decided))
+        .route(DECIDED_CONTENT, delete(delete_content))
         .route_layer(middleware::from_fn_with_state((services.node.clone(), services.access.clone()), admit))
         .with_state(services)
 }
@@ -57,6 +71,14 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
     discard.answers_empty(204).problems(NOT_FOUND);
     let mut apply = api.post(APPLY, "Applies the refused work of an edge, as a write of the sender");
     apply.answers_empty(204).problems(NOT_FOUND).problems(&[ProblemKind::CollectionNotFound, ProblemKind::Refused]);
+    let mut apply = api.post(APPLY_FIELDS, "Applies some fields of refused work, and discards the others");
+    apply.takes::<FieldChoice>().answers_empty(204).problems(NOT_FOUND);
+    apply.problems(&[ProblemKind::CollectionNotFound, ProblemKind::Refused]);
+    let mut preview = api.get(PREVIEW, "Shows what applying refused work would change in the present documents");
+    preview.answers::<WorkPreview>(200).problems(NOT_FOUND);
+    let mut decided = api.get(DECIDED, "Lists who has applied, retried or discarded refused work");
+    decided.query::<ListParameters>().answers::<Decisions>(200);
+    api.delete(DECIDED_CONTENT, "Deletes the kept content of discarded work").answers_empty(204).problems(NOT_FOUND);
 }
 
 /// The audit log has only administrators, so that other writers cannot fill it.
@@ -83,16 +105,46 @@ struct ListParameters {
     after: Option<Nonce>,
 }
 
+fn checked_limit(limit: Option<usize>) -> Result<usize, Problem> {
+    let limit = limit.unwrap_or(STRANDED_LIMIT_DEFAULT);
+    if !(1..=STRANDED_LIMIT_MAX).contains(&limit) {
+        let detail = format!("limit is {limit}, it must be 1 to {STRANDED_LIMIT_MAX}");
+        return Err(Problem::new(ProblemKind::Malformed, detail));
+    }
+    Ok(limit)
+}
+
+async fn decided(
+    State(Services { documents, .. }): State<Services>,
+    Parameters(ListParameters { limit, after }): Parameters<ListParameters>,
+) -> Result<Json<Decisions>, ProblemResponse> {
+    let page = documents.decided_work(after, checked_limit(limit)?).await?;
+    let decided = page.into_iter().map(|(decided, content)| describe_decision(decided, content));
+    Ok(Json(Decisions { decided: decided.collect::<Result<_, _>>()? }))
+}
+
+async fn delete_content(
+    State(Services { documents, .. }): State<Services>,
+    Named(EntryId(id)): Named<EntryId>,
+) -> Result<StatusCode, ProblemResponse> {
+    documents.delete_decided_content(id).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn preview(
+    State(Services { transactions, .. }): State<Services>,
+    Extension(sender): Extension<Principal>,
+    Named(EntryId(id)): Named<EntryId>,
+) -> Result<Json<WorkPreview>, ProblemResponse> {
+    Ok(Json(WorkPreview { writes: Box::pin(transactions.preview_work(&sender, id)).await? }))
+}
+
 async fn list(
     State(Services { documents, links, .. }): State<Services>,
     Extension(sender): Extension<Principal>,
     Parameters(ListParameters { limit, after }): Parameters<ListParameters>,
 ) -> Result<Json<AllStranded>, ProblemResponse> {
-    let limit = limit.unwrap_or(STRANDED_LIMIT_DEFAULT);
-    if !(1..=STRANDED_LIMIT_MAX).contains(&limit) {
-        let detail = format!("limit is {limit}, it must be 1 to {STRANDED_LIMIT_MAX}");
-        return Err(Problem::new(ProblemKind::Malformed, detail).into());
-    }
+    let limit = checked_limit(limit)?;
     let WorkPage { entries, after: end_of_work } =
         documents.refused_work(Arc::clone(&sender.rights), after, limit).await?;
     let of_links = if sender.rights.are_all() { links.stranded(after, limit).await? } else { Vec::new() };
@@ -130,9 +182,11 @@ async fn discard(
     Named(EntryId(id)): Named<EntryId>,
 ) -> Result<StatusCode, ProblemResponse> {
     match documents.find_work(Arc::clone(&sender.rights), id).await? {
-        Some((shard, ListedWork { writer, .. })) => {
-            documents.discard_work(shard, id).await?;
-            tracing::info!(%id, writer, by = %sender, "refused work was discarded");
+        Some((shard, listed)) => {
+            let listed = Arc::new(listed);
+            let decider = documents.decider(&sender, &listed, WorkOutcome::Discarded).await?;
+            documents.close_work(shard, id, decider).await?;
+            tracing::info!(%id, writer = listed.writer, by = %sender, "refused work was discarded");
         }
         None if sender.rights.are_all() && links.discard_stranded(id).await? => {}
         None => return Err(not_listed(id).into()),
@@ -140,17 +194,31 @@ async fn discard(
     Ok(StatusCode::NO_CONTENT)
 }
 
+async fn apply_fields(
+    services: State<Services>,
+    sender: Extension<Principal>,
+    id: Named<EntryId>,
+    JsonBody(FieldChoice { fields }): JsonBody<FieldChoice>,
+) -> Result<StatusCode, ProblemResponse> {
+    if fields.values().all(Vec::is_empty) {
+        return Err(Problem::new(ProblemKind::Malformed, "choose at least one field, or discard the work").into());
+    }
+    let chosen = fields.into_iter().map(|(at, pointers)| Ok((at.parse()?, pointers)));
+    apply(services, sender, id, chosen.collect::<Result<_, Problem>>()?).await
+}
+
 async fn apply(
     State(Services { transactions, links, .. }): State<Services>,
     Extension(sender): Extension<Principal>,
     Named(EntryId(id)): Named<EntryId>,
+    chosen: ChosenFields,
 ) -> Result<StatusCode, ProblemResponse> {
     if sender.rights.are_all() && links.stranded_document(id).await?.is_some() {
         let detail =
             "only the work of an edge can be applied: write what you need of this document, and discard the entry";
         return Err(Problem::new(ProblemKind::Refused, detail).into());
     }
-    Box::pin(transactions.apply_work(&sender, id)).await?;
+    Box::pin(transactions.apply_work(&sender, id, &chosen)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -189,6 +257,26 @@ fn describe_work(listed: ListedWork) -> Result<StrandedWithClaim, document::Erro
     let (id, kind) = (id.to_string(), REFUSED_AT_EDGE.to_owned());
     let document = StrandedDocument { id, collection, key, time: time_ms, kind, detail: refusal.detail, value };
     Ok(StrandedWithClaim { document, claim: Some(Claim { writer, replica, time, refusal: refusal.kind, writes }) })
+}
+
+fn describe_decision(decided: DecidedWork, content: Option<ListedWork>) -> Result<WorkDecision, Problem> {
+    let DecidedWork { id, outcome, decider, scn, writer, replica, documents } = decided;
+    let outcome = match outcome {
+        WorkOutcome::Applied => "applied",
+        WorkOutcome::AppliedInPart => "applied-in-part",
+        WorkOutcome::Retried => "retried",
+        WorkOutcome::Discarded => "discarded",
+    };
+    Ok(WorkDecision {
+        id: id.to_string(),
+        outcome: outcome.to_owned(),
+        by: decider,
+        time: super::milliseconds(scn.millis()),
+        writer,
+        replica,
+        documents: documents.iter().map(ToString::to_string).collect(),
+        entry: content.map(describe_work).transpose().map_err(|error| damaged(id, &error))?,
+    })
 }
 
 fn describe_write(write: RefusedWrite) -> Result<ClaimedWrite, document::Error> {

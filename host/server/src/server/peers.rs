@@ -258,6 +258,11 @@ impl PeerServer {
                 let written = documents.write_here_within(shard, authority, at, request).await;
                 answer(written, |done| Response::Written(Box::new(done)))
             }
+            PeerCall::Undelete { authority, request } => {
+                answer(documents.undelete_here(shard, authority, *request).await, |done| {
+                    Response::Written(Box::new(done))
+                })
+            }
             PeerCall::Transaction { sender, request } => {
                 let reply = transactions.answer_here_within(shard, sender, request).await;
                 answer(reply, |done| Response::Transaction(Box::new(done)))

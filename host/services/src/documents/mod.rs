@@ -21,6 +21,7 @@ mod rewrite;
 mod roster;
 mod schemas;
 pub mod sweep;
+mod undelete;
 mod worker;
 pub(crate) mod write_path;
 

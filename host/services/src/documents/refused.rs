@@ -4,18 +4,25 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
+use skerry_api::access::Principal;
 use skerry_channel::refused::WorkFate;
 use skerry_channel::rights::Rights;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::{Nonce, ShardId};
+use skerry_model::request::Conditions;
+use skerry_model::{CollectionName, Nonce, ShardId};
 
 use super::DocumentService;
+use super::erased;
 use super::limits::{EXAMINED_WORK_BYTES_MAX, EXAMINED_WORK_MAX};
 use super::write_path::panicked;
 use crate::env::executor::compute;
 use crate::evaluate::refused::may_decide;
 use crate::evaluate::storage_problem;
 use crate::node::{Node, Shard};
+use crate::shard::catalog::change::SettingStep;
+use crate::shard::format::Format;
+use crate::shard::keys::copies::listed_at;
+use crate::shard::keys::decided::{self, DecidedWork, Decider, WorkOutcome};
 use crate::shard::keys::refused::{self, ListedWork};
 use crate::shard::log_effect::RepeatableEffect;
 use crate::shard::read;
@@ -75,18 +82,105 @@ impl DocumentService {
         .await
     }
 
-    /// Consumes the id of an entry that this shard lists.
+    /// Consumes the id of an entry that this shard lists, without a write.
     ///
     /// # Errors
-    /// A problem of the kind `stranded-not-found` if somebody has applied it meanwhile.
+    /// A problem of the kind `stranded-not-found` if somebody has decided otherwise meanwhile.
     #[doc(hidden)]
-    pub async fn discard_work(&self, shard: ShardId, id: Nonce) -> Result<(), Problem> {
+    pub async fn close_work(&self, shard: ShardId, id: Nonce, decider: Option<Decider>) -> Result<(), Problem> {
         let shard = self.node.shard(shard).expect("the shard has listed the work");
-        self.node.log(shard, RepeatableEffect::DiscardWork(vec![id])).await?;
-        match refused::consumed(&shard.state.store(), id).map_err(|error| storage_problem(&error))? {
-            Some(WorkFate::Discarded) => Ok(()),
-            _ => Err(not_listed(id)),
+        let fate = decider.as_ref().map_or(WorkFate::Discarded, Decider::fate);
+        let effect = match decider {
+            Some(decider) => RepeatableEffect::DecideWork(vec![(id, decider)]),
+            None => RepeatableEffect::DiscardWork(vec![id]),
+        };
+        self.node.log(shard, effect).await?;
+        let consumed = refused::consumed(&shard.state.store(), id).map_err(|error| storage_problem(&error))?;
+        if consumed == Some(fate) { Ok(()) } else { Err(not_listed(id)) }
+    }
+
+    /// Checks that the sender may decide so, and says what to record. `None` before format 17, which has no such records.
+    ///
+    /// # Errors
+    /// A problem of the kind `not-allowed` if the decision drops work, and the sender is none of its reviewers.
+    #[doc(hidden)]
+    pub async fn decider(
+        &self,
+        sender: &Principal,
+        listed: &Arc<ListedWork>,
+        outcome: WorkOutcome,
+    ) -> Result<Option<Decider>, Problem> {
+        let catalog = self.node.newest_catalog().await?;
+        let name = sender.signature().name().to_owned();
+        if outcome.drops_work() && !sender.rights.are_all() && name != listed.writer {
+            let roles = sender.rights.roles();
+            let mut needed = listed.work.writes.iter().filter_map(|write| catalog.reviewers(&write.at.collection));
+            if let Some(role) = needed.find(|role| !roles.contains(role)) {
+                let detail = format!(
+                    "only the role {role}, administrators and its writer may discard this work, or apply only some of its fields"
+                );
+                return Err(Problem::new(ProblemKind::NotAllowed, detail));
+            }
         }
+        let node = self.node.clone();
+        let listed = Arc::clone(listed);
+        let decider = compute(self.node.readers(), move || decider_of(&node, &listed, name, outcome)).await;
+        decider.ok_or_else(panicked)?.map_err(|error| storage_problem(&error))
+    }
+
+    /// `None` lets every writer discard refused work.
+    #[doc(hidden)]
+    pub async fn set_reviewers(&self, name: CollectionName, role: Option<String>) -> Result<(), Problem> {
+        self.node.take_step(SettingStep::SetReviewers { name, role }.into(), &Conditions::default()).await
+    }
+
+    /// Deletes the content of discarded work before its time. The record of the decision stays.
+    ///
+    /// # Errors
+    /// A problem of the kind `stranded-not-found` if nobody has decided about this work.
+    #[doc(hidden)]
+    pub async fn delete_decided_content(&self, id: Nonce) -> Result<(), Problem> {
+        let recording = move |node: &Node| {
+            for shard in node.shards() {
+                if decided::read(&shard.state.store(), id)?.is_some() {
+                    return Ok(Some(shard.id));
+                }
+            }
+            Ok(None)
+        };
+        let shard = self.read_everywhere(recording).await?.ok_or_else(|| not_listed(id))?;
+        let shard = self.node.shard(shard).expect("the shard has the record");
+        self.node.log(shard, RepeatableEffect::DiscardWork(vec![id])).await.map(drop)
+    }
+
+    /// The next records of decisions after an id, each with its content if that is still kept. Empty at the end.
+    #[doc(hidden)]
+    pub async fn decided_work(
+        &self,
+        after: Option<Nonce>,
+        limit: usize,
+    ) -> Result<Vec<(DecidedWork, Option<ListedWork>)>, Problem> {
+        self.read_everywhere(move |node| {
+            let rows = |shard: usize| node.shards()[shard].state.store();
+            let next = |shard: usize, after| {
+                Ok::<_, read::Error>(decided::next(&rows(shard), after)?.map(|it| (it.id, (shard, it))))
+            };
+            let firsts = (0..node.shards().len()).filter_map(|shard| next(shard, after).transpose());
+            let mut firsts: BTreeMap<_, _> = firsts.collect::<Result<_, _>>()?;
+            let mut page = Vec::new();
+            let mut bytes = 0;
+            while page.len() < limit
+                && bytes < EXAMINED_WORK_BYTES_MAX
+                && let Some((id, (shard, decided))) = firsts.pop_first()
+            {
+                firsts.extend(next(shard, Some(id))?);
+                let content = decided.content(&rows(shard))?;
+                bytes += content.as_ref().map_or(0, |listed| listed.work.bytes());
+                page.push((decided, content));
+            }
+            Ok(page)
+        })
+        .await
     }
 
     /// Runs `read` aside, once this node has all writes that were answered. No read lease covers the lists.
@@ -99,6 +193,22 @@ impl DocumentService {
         let read = compute(self.node.readers(), move || read(&node)).await;
         read.ok_or_else(panicked)?.map_err(|error| storage_problem(&error))
     }
+}
+
+/// The record of a decision. `None` before format 17. An erasure of old values waits for the discard of work that has them, so that
+/// content is not kept.
+pub(crate) fn decider_of(
+    node: &Node,
+    listed: &ListedWork,
+    name: String,
+    outcome: WorkOutcome,
+) -> Result<Option<Decider>, read::Error> {
+    let mut keeps_content = outcome.drops_work();
+    for write in &listed.work.writes {
+        keeps_content &= erased::cause(node, &write.at, listed_at(listed.time_ms))?.is_none();
+    }
+    let is_upgraded = node.shards().iter().all(|shard| shard.state.catalog().format >= Format::CUSTODY);
+    Ok(is_upgraded.then_some(Decider { outcome, name, keeps_content }))
 }
 
 /// Waits until this node has the list of refused work with every decision that was answered before the call.

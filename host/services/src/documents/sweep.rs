@@ -7,9 +7,11 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use skerry_model::VersionId;
 use skerry_store::KeyRange;
+use skerry_store::Limit;
 use skerry_store::disk::DiskSpace;
 use tokio::time::Instant;
 
+use super::limits::EXAMINED_WORK_BYTES_MAX;
 use crate::documents::limits::{
     DELETED_COLLECTIONS_EVERY, FORGET_STEP, HISTORY, HISTORY_FREE_PERCENT, HISTORY_LOW_DISK, HISTORY_READ,
     REJOIN_WINDOW,
@@ -20,8 +22,10 @@ use crate::node::maintenance::{Duty, Job, Step};
 use crate::node::refused::Refused;
 use crate::node::{Node, Shard};
 use crate::shard::format::Format;
+use crate::shard::keys::decided;
 use crate::shard::keys::horizon::{self, Horizon};
 use crate::shard::keys::{catalog, head};
+use crate::shard::log_effect::RepeatableEffect;
 use crate::shard::read::{self, NextEntries};
 use crate::shard::record::Effect;
 use crate::shard::transaction::earlier;
@@ -86,6 +90,7 @@ impl Job for Sweep {
             }
             let is_search_due = self.searched.elapsed() >= DELETED_COLLECTIONS_EVERY;
             let has_more = self.forget_versions(is_search_due).await?;
+            let has_more = has_more || (is_search_due && self.forget_discarded_work().await?);
             if is_search_due && !has_more {
                 self.searched = Instant::now();
                 self.search = Some(Search { heads: head::all(), ended_epoch: VersionId::ZERO });
@@ -134,6 +139,18 @@ impl Sweep {
         let horizon = Horizon { readable: known.readable.max(readable), deleted: up_to };
         node.propose(shard, Effect::Forget(horizon)).await?;
         Ok(more)
+    }
+
+    /// Deletes the next content of work that was discarded before the history window. Returns whether there was any.
+    async fn forget_discarded_work(&mut self) -> Result<bool, Refused> {
+        let before = earlier(self.node.retention_now()?, self.history());
+        let limit = Limit { rows: FORGET_STEP, bytes: EXAMINED_WORK_BYTES_MAX };
+        let old = self.shard.state.store().read(move |rows| decided::kept_before(rows, before, limit)).await;
+        let old = old.map_err(|error| storage_problem(&error))?;
+        if old.is_empty() {
+            return Ok(false);
+        }
+        self.node.log_here(&self.shard, RepeatableEffect::DiscardWork(old)).await.map(|_| true)
     }
 
     /// Deletes the next documents of a deleted collection, once nobody can read them as of an earlier moment. After those, it deletes

@@ -45,6 +45,7 @@ impl LifecycleService {
             CopyKind::Decision
             | CopyKind::Response
             | CopyKind::RefusedWork
+            | CopyKind::DiscardedWork
             | CopyKind::Stranded
             | CopyKind::Suspect => {
                 let mut pages = self.erased_copies(shard, kind);

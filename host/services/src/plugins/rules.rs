@@ -126,6 +126,8 @@ impl PluginService {
     ) -> Result<RuleTrial, Problem> {
         let (resolver, shards) = (resolver_of(plugin)?, self.node.shards());
         let (rule, mut writes) = (rule_of(&*resolver)?, Vec::new());
+        let catalog = self.node.catalog_shard().state.catalog();
+        let template = catalog.collection_by_id(collection).and_then(|(_, known)| known.template.as_ref());
         let mut trial = RuleTrial { checked: 0, refused: 0, complete: true, examples: Vec::new() };
         for shard in shards {
             let (rows, most) = (shard.state.store(), DRY_RUN_FEED_MAX / shards.len());
@@ -151,6 +153,7 @@ impl PluginService {
                 key: key.as_str(),
                 writer: writer.as_str(),
                 roles: Signature::decode(&writer).map(|signature| signature.roles()).unwrap_or_default(),
+                template,
             };
             trial.checked += 1;
             let reason = match check.check(before.as_ref(), after.view.as_ref()) {

@@ -15,9 +15,11 @@ use skerry_model::{Origin, ShardId};
 
 use super::SyncService;
 use super::frames::failed;
+use crate::documents::refused::decider_of;
 use crate::env::executor::compute;
 use crate::evaluate::storage_problem;
 use crate::shard::format::Format;
+use crate::shard::keys::decided::WorkOutcome;
 use crate::shard::keys::refused::{self, ListedWork, Room};
 use crate::shard::log_effect::RepeatableEffect;
 use crate::shard::read;
@@ -91,16 +93,22 @@ impl SyncService {
             }
         }
         for shard in self.node.shards() {
-            let (rows, mut ended) = (shard.state.store(), Vec::new());
+            let rows = shard.state.store();
+            let mut ended = Vec::new();
+            let mut decided = Vec::new();
             if let Some(offered) = by_home.remove(&shard.id) {
                 let mut room = Room::of(&rows, &writer)?;
                 let listed = offered.into_iter().filter(|(_, work)| room.take(work)).map(|(ticket, work)| {
-                    let (writer, replica, work) = (writer.clone(), replica.clone(), work.clone());
+                    let mut work = work.clone();
+                    // An older node would store the entry without this field.
+                    if catalog.format < Format::CUSTODY {
+                        work.writes.iter_mut().for_each(|write| write.cursor = None);
+                    }
                     ListedWork {
                         id: ticket.id(),
                         timeline: ticket.timeline,
-                        writer,
-                        replica,
+                        writer: writer.clone(),
+                        replica: replica.clone(),
                         time_ms,
                         catalog: catalog.version,
                         writer_rights: needs_rights(&work).then(|| Arc::clone(&sender.rights)),
@@ -114,10 +122,18 @@ impl SyncService {
             let tickets =
                 report.listed.iter().map(|it| (it, false)).chain(report.discarded.iter().map(|it| (it, true)));
             for (ticket, is_discarded) in tickets.filter(|(ticket, _)| self.home(ticket) == Some(shard.id)) {
-                if refused::is_listed(&rows, ticket.id())? && (is_discarded || self.fate(ticket)? != WorkFate::Listed) {
-                    ended.push(ticket.id());
+                let outcome = match self.fate(ticket)? {
+                    WorkFate::Applied => WorkOutcome::Retried,
+                    WorkFate::Listed if !is_discarded => continue,
+                    WorkFate::Listed | WorkFate::Discarded | WorkFate::Absent => WorkOutcome::Discarded,
+                };
+                let Some(listed) = refused::read(&rows, ticket.id())? else { continue };
+                match decider_of(&self.node, &listed, writer.clone(), outcome)? {
+                    Some(decider) => decided.push((ticket.id(), decider)),
+                    None => ended.push(ticket.id()),
                 }
             }
+            effects.extend((!decided.is_empty()).then_some((shard.id, RepeatableEffect::DecideWork(decided))));
             effects.extend((!ended.is_empty()).then_some((shard.id, RepeatableEffect::DiscardWork(ended))));
         }
         Ok(effects)

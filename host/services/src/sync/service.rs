@@ -239,8 +239,9 @@ impl SyncService {
             }
             Some(_) | None => None,
         };
+        let is_upgraded = self.node.catalog_shard().state.catalog().compares_answers();
         Ok(Answer::Welcome(Welcome {
-            protocol: hello.protocol.min(newest_protocol()),
+            protocol: hello.protocol.min(if is_upgraded { newest_protocol() } else { envelope::PROTOCOL }),
             cluster: founding.cluster,
             timeline: founding.timeline,
             shards: founding.shards,

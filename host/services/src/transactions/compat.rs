@@ -19,7 +19,11 @@ impl TransactionService {
         shard: &'a Shard,
         request: TransactionRequest,
     ) -> BoxFuture<'a, Result<TransactionReply, Refused>> {
-        self.answer_here_within(shard, TransactionSender { scope: Scope::KeyChecked, consumes: None }, request)
+        self.answer_here_within(
+            shard,
+            TransactionSender { scope: Scope::KeyChecked, consumes: None, decider: None },
+            request,
+        )
     }
 
     /// Answers a request in a transaction that this node has begun. The caller has checked the rights.

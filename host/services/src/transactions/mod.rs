@@ -55,7 +55,8 @@ pub mod limits;
 mod locks;
 mod open;
 mod plan;
-mod refused;
+#[doc(hidden)]
+pub mod refused;
 mod service;
 mod settle;
 mod snapshot;
@@ -231,7 +232,7 @@ impl TransactionService {
 
     /// Has the leader of a shard answer a request that reads and writes no document.
     async fn ask(&self, shard: &Shard, request: TransactionRequest) -> Result<TransactionReply, Problem> {
-        self.ask_within(shard, TransactionSender { scope: Scope::Core, consumes: None }, request).await
+        self.ask_within(shard, TransactionSender { scope: Scope::Core, consumes: None, decider: None }, request).await
     }
 
     async fn ask_within(

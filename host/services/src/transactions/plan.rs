@@ -14,6 +14,7 @@ use crate::documents::DocumentService;
 use crate::documents::requests::size_of;
 use crate::messages::transaction::DocumentPlan;
 use crate::node::{Node, Shard};
+use crate::shard::keys::decided::Decider;
 use crate::shard::mistake::Mistake;
 
 /// The documents of a transaction in one shard.
@@ -44,7 +45,7 @@ impl Plan {
         let part = |(shard, documents): (_, Vec<_>)| PartPlan {
             shard: Arc::clone(shard),
             documents: documents.into(),
-            sender: TransactionSender { scope: scope.clone(), consumes: None },
+            sender: TransactionSender { scope: scope.clone(), consumes: None, decider: None },
         };
         let mut parts: Vec<_> = by_shard.into_values().map(part).collect();
         if Mistake::Unordered.is_made() && node.id().get().is_multiple_of(2) {
@@ -67,9 +68,9 @@ impl Plan {
         Self::new(documents.node(), transaction.into_actions().into_iter().map(document), authority.scope())
     }
 
-    pub(super) fn consuming(self, id: Nonce) -> Self {
+    pub(super) fn consuming(self, id: Nonce, decider: Option<&Decider>) -> Self {
         let consuming = |part: &PartPlan| PartPlan {
-            sender: TransactionSender { consumes: Some(id), ..part.sender.clone() },
+            sender: TransactionSender { consumes: Some(id), decider: decider.cloned(), ..part.sender.clone() },
             ..part.clone()
         };
         Self(self.0.iter().map(consuming).collect())

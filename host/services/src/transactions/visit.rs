@@ -81,7 +81,11 @@ impl TransactionService {
             }
             match evaluated {
                 Ok(mut evaluation) => {
-                    evaluation.part.writes.notes.extend(sender.consumes.map(LinkNote::consuming));
+                    evaluation
+                        .part
+                        .writes
+                        .notes
+                        .extend(sender.consumes.map(|id| LinkNote::deciding(id, sender.decider.as_ref())));
                     if let Some(visited) = self.log(shard, &visit.role, evaluation).await? {
                         return Ok(visited);
                     }

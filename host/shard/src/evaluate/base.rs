@@ -6,11 +6,11 @@ use skerry_model::engine::{MergeDocument, Version, Write};
 use skerry_model::policy::EngineKind;
 use skerry_model::problem::{NO_BASE, Problem, ProblemKind};
 use skerry_model::request::ETag;
-use skerry_model::{PluginDigest, VersionId};
+use skerry_model::{PluginDigest, Timeline, VersionId};
 use skerry_store::OrderedStore;
 
 use super::rights::{WriteRights, may_read};
-use super::{Context, WorkingDocument, chooser, storage_problem};
+use super::{WorkingDocument, chooser, storage_problem};
 use crate::shard::keys::erasure;
 use crate::shard::read::{self, Error};
 
@@ -52,7 +52,7 @@ pub(super) fn find(
         let detail = format!("{} is not a version of this document on the present timeline: read it again", named.0);
         Problem::new(ProblemKind::UnknownBase, detail)
     };
-    let id = version_of(context, named).ok_or_else(unknown)?;
+    let (_, id) = version_in(named).filter(|(timeline, _)| *timeline == context.timeline).ok_or_else(unknown)?;
     let found = read::version(rows, collection.id, working.key(), id).map_err(|error| match error {
         Error::Missing { .. } => unknown(),
         error => storage_problem(&error),
@@ -99,7 +99,7 @@ pub(super) fn find(
 }
 
 /// An ETag consists of the timeline, the version and the plugin.
-fn version_of(context: &Context, ETag(named): &ETag) -> Option<VersionId> {
-    let version = named.strip_prefix(&context.timeline.to_string())?.strip_prefix('.')?;
-    version.rsplit_once('.')?.0.parse().ok()
+pub(super) fn version_in(ETag(named): &ETag) -> Option<(Timeline, VersionId)> {
+    let (timeline, rest) = named.split_once('.')?;
+    timeline.parse().ok().zip(rest.rsplit_once('.')?.0.parse().ok())
 }

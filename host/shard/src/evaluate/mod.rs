@@ -6,7 +6,9 @@ pub mod attachments;
 mod authors;
 mod base;
 mod compat;
+mod confirmations;
 mod conflicts;
+mod departed;
 mod health;
 pub mod limits;
 mod link;
@@ -24,6 +26,8 @@ mod roster;
 mod rule;
 mod schema;
 pub mod transaction;
+#[doc(hidden)]
+pub mod undelete;
 mod working_document;
 mod write;
 

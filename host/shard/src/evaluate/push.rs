@@ -23,12 +23,13 @@ use skerry_store::OrderedStore;
 
 use super::attachments::NamingWrite;
 use super::authors::PushAuthors;
+use super::departed::BlindSave;
 use super::refused::consumptions;
 use super::reissue::Deduplication;
 use super::renew::renew_if_overgrown;
 use super::rights::WriteRights;
 use super::schema::NextVersion;
-use super::write::{repair, settled_view};
+use super::write::{list_twins, repair, settled_view};
 use super::{Context, WorkingDocument, not_now};
 use crate::shard::DocumentId;
 use crate::shard::catalog::Collection;
@@ -385,6 +386,11 @@ impl DocumentPush<'_> {
             let detail = "the core does not have the document any more: it was deleted long ago";
             return Ok(Err(refusal(ProblemKind::DocumentNotFound, detail.to_owned())));
         }
+        let blind = match self.blind_save(working, changes) {
+            Ok(blind) => blind,
+            Err(problem) if problem.kind == ProblemKind::Unavailable => return Err(problem),
+            Err(problem) => return Ok(Err(refusal(problem.kind, problem.detail))),
+        };
         let merged = match self.context.catalog.engine(&self.collection.policy) {
             EngineKind::Json if changes.len() > 1 => self.merge_all(working, changes),
             EngineKind::State if changes.len() > 1 => match self.merge_all(working, changes) {
@@ -411,7 +417,15 @@ impl DocumentPush<'_> {
                 &verdicts,
             )?);
             repair(self.context, self.collection, working, self.resolver, &before, &mut deltas);
-            let new = settled_view(self.context, self.collection, working, self.resolver, &mut deltas)?;
+            // The equal items of a blind save are those that its form has shown.
+            if blind.is_none() {
+                list_twins(self.context, self.collection, working, self.resolver, &before, &mut deltas);
+            }
+            let mut new = settled_view(self.context, self.collection, working, self.resolver, &mut deltas)?;
+            if changes.len() == 1 {
+                new = self.rights.without_refused_confirmations(working, self.resolver, (&before, &mut deltas), new)?;
+            }
+            blind.iter().try_for_each(|blind| blind.check(new.view.as_ref()))?;
             self.rights.check_result(working.key(), new.view.as_ref())?;
             let naming = NamingWrite { rows: self.rows, working, own: Some(OwnChanges::Of(&self.author.origin)) };
             let unproven = self.rights.check_files(naming, new.view.as_ref(), new.conflicts.open())?;
@@ -433,6 +447,19 @@ impl DocumentPush<'_> {
         unproven.note_in(working);
         working.push(self.author, time_ms, new, Some(deltas));
         Ok(Ok(verdicts))
+    }
+
+    /// A blind save is judged by itself. So beside other changes it is refused, and the halves of the changes are judged again.
+    fn blind_save(&self, working: &WorkingDocument, changes: &[(usize, Change)]) -> Result<Option<BlindSave>, Problem> {
+        for (at, change) in changes {
+            let sent = (&self.push.changes[*at][..], &change.delta);
+            match BlindSave::of(self.rows, (self.collection, self.engine), working, sent)? {
+                Some(_) if changes.len() > 1 => return Err(BlindSave::refusal()),
+                Some(blind) => return Ok(Some(blind)),
+                None => {}
+            }
+        }
+        Ok(None)
     }
 
     /// Merges changes in one step, all of them or none. Merging each change by itself would cost as much as the

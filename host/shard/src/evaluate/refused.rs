@@ -9,17 +9,21 @@ use skerry_channel::rights::Rights;
 use skerry_model::document::{self, View};
 use skerry_model::engine::Write;
 use skerry_model::engine::json::texts;
-use skerry_model::engine::rebase::{LateWrite, Mode, Present, cannot_apply, rebase, with_named_fields};
+use skerry_model::engine::rebase::{
+    LateWrite, Mode, Present, cannot_apply, rebase, with_added_fields, with_chosen_fields, with_named_fields,
+};
 use skerry_model::policy::EngineKind;
-use skerry_model::problem::Problem;
+use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{CollectionId, CollectionName, DocumentKey, Origin, Timeline};
 use skerry_store::OrderedStore;
 
+use super::departed::may_predate;
 use super::rights::to_document;
 use super::working_document::last_content;
-use super::{ByDocument, Context, Judged, chooser};
+use super::{ByDocument, Context, Judged, chooser, storage_problem};
 use crate::shard::catalog::{Catalog, Collection};
 use crate::shard::format::Format;
+use crate::shard::keys::decided::Decider;
 use crate::shard::keys::refused::{self, ListedWork};
 use crate::shard::mistake::SharedMistake;
 use crate::shard::read;
@@ -73,15 +77,24 @@ pub fn deleted_content(
     Ok(deletion.and_then(|(_, deletion)| last_content(rows, id, key, &deletion)))
 }
 
+/// One write of an entry that a person applies.
+#[derive(Clone, Copy)]
+pub struct Applied<'a> {
+    pub refused: &'a RefusedWrite,
+    pub replica: &'a Origin,
+    /// The JSON Pointers of the fields that the person has chosen. `None` for the whole write.
+    pub fields: Option<&'a [String]>,
+}
+
 /// The write that merges a refused one with the `present` document. `None` if it has no effect. An edit brings a document back with its
 /// `deleted` content.
 ///
 /// # Errors
 /// A problem of the kind `refused` if the result would lose the work of one side.
 pub fn restate(
-    context: &Context,
+    (rows, context): (&dyn OrderedStore, &Context),
     collection: &Collection,
-    (refused, replica): (&RefusedWrite, &Origin),
+    Applied { refused, replica, fields }: Applied<'_>,
     (present, deleted): (Option<&View>, Option<&View>),
 ) -> Result<Option<Write>, Problem> {
     let object = |view: Option<&View>| view.map(View::object).transpose();
@@ -97,7 +110,10 @@ pub fn restate(
         Edit::Operation(operation, _) => Write::Operation(document::parse(operation)?.into()),
     };
     let engine = context.engine(collection)?.filter(|_| context.catalog.engine(&collection.policy) == EngineKind::Json);
-    let Some(engine) = engine else { return Ok(Some(write)) };
+    let Some(engine) = engine else {
+        let whole = || Problem::new(ProblemKind::Refused, "an operation has no fields to choose: apply it as a whole");
+        return if fields.is_some() { Err(whole()) } else { Ok(Some(write)) };
+    };
     let deleted = object(deleted.filter(|_| present.is_none()))?;
     let seen = match (&refused.base, &refused.edit, &write) {
         (Base::Named(named), _, Write::Patch(Value::Object(patch))) => {
@@ -105,6 +121,15 @@ pub fn restate(
         }
         (Base::Named(_), ..) => return Err(cannot_apply("it has only a part of its base").into()),
         (Base::Whole(whole), ..) => whole.object()?,
+        (Base::None, ..) if fields.is_some() => content.clone().or_else(|| deleted.clone()).unwrap_or_default(),
+        (Base::None, Edit::Put(_) | Edit::Patch(_), _)
+            if let Some((cursor, present)) = refused.cursor.zip(content.as_ref())
+                && may_predate(rows, collection, &refused.at.key, cursor)
+                    .map_err(|error| storage_problem(&error))? =>
+        {
+            let added = with_added_fields(&write, present).map_err(|others| needs_choice(&others))?;
+            return Ok((added != *present).then_some(Write::Put(added)));
+        }
         // The edge no longer had the text, or is of an earlier release.
         (Base::None, Edit::Operation(_, digest), Write::Operation(operation)) => {
             let fits = digest.is_none_or(|digest| Some(*digest) == texts(operation, content.as_ref()));
@@ -117,6 +142,10 @@ pub fn restate(
         (Base::None, ..) if present.is_none() || write == Write::Delete => return Ok(Some(write)),
         (Base::None, ..) => Map::new(),
     };
+    let write = match fields {
+        Some(chosen) => Write::Put(with_chosen_fields(&write, &seen, chosen)?),
+        None => write,
+    };
     let resolver = context.resolver(&collection.policy)?;
     let present = Present {
         content: content.as_ref(),
@@ -128,6 +157,17 @@ pub fn restate(
     };
     let late = LateWrite { write: &write, seen: &seen, writer: &replica.clone().into(), time_ms: context.time_ms() };
     Ok(rebase(&late, &present, Mode::Apply)?.map(|rebased| rebased.write))
+}
+
+/// Without a base, nobody knows which of two values is the newer one.
+fn needs_choice(others: &[String]) -> Problem {
+    let detail = format!(
+        "the work cannot be applied as a whole, because it was saved while its document was outside the selectors of its edge, and has \
+         other values at {}: choose its fields, as in `skerry stranded apply ID --field {}`",
+        others.join(", "),
+        others[0]
+    );
+    Problem::new(ProblemKind::Refused, detail)
 }
 
 /// A restore forgets that work was applied, but a linked cluster brings its writes back.
@@ -185,7 +225,8 @@ pub(super) fn consumptions(context: &Context, push: &Push, verdicts: &[Verdict])
     let accepted = verdicts.iter().enumerate().filter(|(_, verdict)| !matches!(verdict, Verdict::Refused(_)));
     let mut ids: Vec<_> = accepted.filter_map(|(at, _)| Some(ticket(context, push, at)?.id())).collect();
     ids.dedup();
-    ids.into_iter().map(LinkNote::consuming).collect()
+    let retry = Some(Decider::by_retry()).filter(|_| context.catalog.format >= Format::CUSTODY);
+    ids.into_iter().map(|id| LinkNote::deciding(id, retry.as_ref())).collect()
 }
 
 fn ticket(context: &Context, push: &Push, at: usize) -> Option<Ticket> {

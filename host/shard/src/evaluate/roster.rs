@@ -1,13 +1,14 @@
 //! After a restore, a linked cluster may still bring operations that have used a share. Until then, nobody may use one.
 
-use std::sync::{Arc, LazyLock, Weak};
+use std::sync::{Arc, LazyLock};
 
 use skerry_model::Writer;
 use skerry_model::engine::Error;
-use skerry_model::engine::state::Roster;
+use skerry_model::engine::state::{ClusterFacts, Roster};
 
 use super::Context;
 use crate::shard::catalog::Collection;
+use crate::shard::format::Format;
 
 struct CatchingUp;
 
@@ -26,13 +27,28 @@ impl Roster for CatchingUp {
     }
 }
 
+static CATCHING_UP: LazyLock<Arc<dyn Roster>> = LazyLock::new(|| Arc::new(CatchingUp));
+
 impl Context {
-    pub(super) fn roster(&self, collection: &Collection) -> Option<Weak<dyn Roster>> {
-        static CATCHING_UP: LazyLock<Arc<dyn Roster>> = LazyLock::new(|| Arc::new(CatchingUp));
-        let waits = collection.shared().is_some() && self.catalog.links.check_restored(self.timeline).is_err();
+    pub(super) fn cluster_facts(&self, collection: &Collection) -> ClusterFacts {
+        self.facts_for(collection, self.catalog.links.check_restored(self.timeline).is_err())
+    }
+
+    /// The facts for an operation of the core itself, if they differ. Pausing a link lets the edges go on, because each of them
+    /// remembers what it has used. The core has forgotten that.
+    pub(super) fn facts_for_own_operation(&self, collection: &Collection) -> Option<ClusterFacts> {
+        self.catalog.links.may_bring_lost_writes().then(|| self.facts_for(collection, true))
+    }
+
+    fn facts_for(&self, collection: &Collection, is_catching_up: bool) -> ClusterFacts {
+        let is_shared = collection.shared().is_some();
         // As with epochs, a new home must first get all that the previous one has done.
-        let is_home = collection.shared().is_some() && self.catalog.may_renew(collection);
+        let is_home = is_shared && self.catalog.may_renew(collection);
         let roster = if is_home { self.resolvers.home_roster() } else { self.resolvers.roster() };
-        roster.map(|roster| if waits { Arc::downgrade(&CATCHING_UP) } else { roster })
+        ClusterFacts {
+            roster: roster
+                .map(|roster| if is_shared && is_catching_up { Arc::downgrade(&CATCHING_UP) } else { roster }),
+            has_older_nodes: self.catalog.format < Format::RESOLVERS,
+        }
     }
 }

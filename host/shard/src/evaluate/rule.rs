@@ -30,8 +30,8 @@ impl WriteRights<'_> {
         self.ask(key, |rule| rule.check(before, after))
     }
 
-    /// Judges the merge of a write that was translated from an earlier epoch.
-    pub(super) fn judge_translated(self, working: &WorkingDocument, merged: Option<&View>) -> Result<(), Problem> {
+    /// Judges only the step from the present view to the result of a merge.
+    pub(super) fn judge_result(self, working: &WorkingDocument, merged: Option<&View>) -> Result<(), Problem> {
         self.ask(working.key(), |rule| rule.check_merge(working.view.as_ref(), merged))
     }
 
@@ -73,6 +73,7 @@ impl WriteRights<'_> {
             key: key.as_str(),
             writer: signature.name(),
             roles: signature.roles(),
+            template: self.collection.template.as_ref(),
         })
     }
 }

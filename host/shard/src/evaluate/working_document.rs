@@ -3,7 +3,6 @@
 use skerry_model::automerge_id::AutomergeId;
 use skerry_model::document::View;
 use skerry_model::engine::lineage::{Lineage, SharedDocument};
-use skerry_model::engine::state::ClusterFacts;
 use skerry_model::engine::{self, Author, Delta, Engine, FirstVersion, MergeDocument, OpenConflicts, Write};
 use skerry_model::policy::{ConflictCount, EngineKind};
 use skerry_model::problem::Problem;
@@ -17,7 +16,6 @@ use super::{Context, chooser, etag, storage_problem};
 use crate::shard::ancestry::Ancestry;
 use crate::shard::catalog::Collection;
 use crate::shard::claims::Claims;
-use crate::shard::format::Format;
 use crate::shard::keys::change::StoredChanges;
 use crate::shard::keys::fold::Fold;
 use crate::shard::keys::head::{Head, StoredSize};
@@ -113,8 +111,7 @@ impl WorkingDocument {
         let (merge, fold, state) = match context.engine(collection)? {
             Some(engine) => {
                 let (mut merge, fold) = load_merge(rows, &*engine, collection, key, head.as_ref(), live)?;
-                let has_older_nodes = context.catalog.format < Format::RESOLVERS;
-                merge.set_cluster(ClusterFacts { roster: context.roster(collection), has_older_nodes });
+                merge.set_cluster(context.cluster_facts(collection));
                 let stored = head.map_or_else(StoredSize::default, |head| head.state);
                 // A state that is read and encoded again has the same bytes.
                 let is_long = stored.bytes as usize > STATE_WHOLE_BYTES;

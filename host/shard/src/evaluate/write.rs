@@ -116,13 +116,12 @@ fn first_version(
     })
 }
 
-/// Evaluates one write. If the view of a merge document cannot be computed, `working` loses that document.
-pub(super) fn evaluate(
+/// The checks that come before all others, because they do not depend on the write.
+pub(super) fn check_writable(
     rows: &dyn OrderedStore,
     rights: WriteRights<'_>,
-    working: &mut WorkingDocument,
-    request: &WriteRequest,
-) -> Result<EvaluatedWrite, Problem> {
+    working: &WorkingDocument,
+) -> Result<(), Problem> {
     let WriteRights { context, collection, .. } = rights;
     if working.epoch() == Epoch::ERASED {
         return Err(Problem::erased());
@@ -137,6 +136,18 @@ pub(super) fn evaluate(
     if is_shared_strict && let Some((name, _)) = context.catalog.collection_by_id(collection.id) {
         context.catalog.links.check_write(name, collection, context.timeline)?;
     }
+    Ok(())
+}
+
+/// Evaluates one write. If the view of a merge document cannot be computed, `working` loses that document.
+pub(super) fn evaluate(
+    rows: &dyn OrderedStore,
+    rights: WriteRights<'_>,
+    working: &mut WorkingDocument,
+    request: &WriteRequest,
+) -> Result<EvaluatedWrite, Problem> {
+    let WriteRights { context, collection, .. } = rights;
+    check_writable(rows, rights, working)?;
     if request.conditions != Conditions::default() {
         let settles = matches!(request.write, Write::Settle(_));
         request
@@ -178,7 +189,6 @@ fn strict(
     working: &mut WorkingDocument,
     write: &Write,
 ) -> Result<bool, Problem> {
-    let WriteRights { context, collection, .. } = rights;
     let view = match write {
         Write::Put(object) => Some(View::of(object)?),
         Write::Patch(patch) => Some(View::of(&patched(seen(working)?, patch)?)?),
@@ -196,6 +206,17 @@ fn strict(
     };
     rights.check_result(working.key(), view.as_ref())?;
     rights.check_files(NamingWrite { rows, working, own: None }, view.as_ref(), 0)?.refuse()?;
+    push_strict(rows, rights, working, view).map(|()| true)
+}
+
+/// Adds a version to a strict document, if the schema and the rule allow it.
+pub(super) fn push_strict(
+    rows: &dyn OrderedStore,
+    rights: WriteRights<'_>,
+    working: &mut WorkingDocument,
+    view: Option<View>,
+) -> Result<(), Problem> {
+    let WriteRights { context, collection, .. } = rights;
     if let Some(schema) = rights.schema()? {
         schema.check_write_with(&|| present_view(rows, collection, working), view.as_ref())?;
     }
@@ -212,7 +233,7 @@ fn strict(
     }
     let new = NewView { view, plugin: None, conflicts: ConflictCount::default(), fallback: None };
     working.push(&context.core, context.time_ms(), new, None);
-    Ok(true)
+    Ok(())
 }
 
 /// Reads the view if it was not loaded, because the writes replace it.
@@ -257,6 +278,7 @@ fn merge(
     let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(working.key.as_str());
     let decided_by = base.map_or_else(|| working.decided_by(), |base| base.plugin);
     let basis = Basis::new(chooser, !has_fallback).decided_by(decided_by);
+    let basis = basis.comparing_answers(matches!(write, Write::Settle(_)) && context.catalog.compares_answers());
     let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
     let circumstances = WriteContext {
         author: &context.core_in(collection),
@@ -274,21 +296,34 @@ fn merge(
         Some((rebased, json)) => {
             json.apply_rebased(rebased, &circumstances, basis, 0).inspect_err(|_| working.merge = None)
         }
-        None => merge.apply_seen(write, &circumstances, basis),
+        None => match context.facts_for_own_operation(collection) {
+            Some(facts) => {
+                merge.set_cluster(facts);
+                let written = merge.apply_seen(write, &circumstances, basis);
+                merge.set_cluster(context.cluster_facts(collection));
+                written
+            }
+            None => merge.apply_seen(write, &circumstances, basis),
+        },
     };
     let Some(delta) = written? else { return Ok(false) };
     let mut deltas = vec![delta];
-    if let Some(before) = before.as_ref().filter(|_| is_concurrent) {
+    let merged_into = before.as_ref().filter(|_| is_concurrent);
+    if let Some(before) = merged_into {
         repair(context, collection, working, resolver.as_ref(), before, &mut deltas);
+        list_twins(context, collection, working, resolver.as_ref(), before, &mut deltas);
     }
-    let new = settled_view(context, collection, working, resolver.as_ref(), &mut deltas).and_then(|new| {
+    let new = settled_view(context, collection, working, resolver.as_ref(), &mut deltas).and_then(|mut new| {
+        if let Some(before) = merged_into {
+            new = rights.without_refused_confirmations(working, resolver.as_ref(), (before, &mut deltas), new)?;
+        }
         rights.check_result(working.key(), new.view.as_ref())?;
         let naming = NamingWrite { rows, working, own: before.as_ref().map(OwnChanges::After) };
         let unproven = rights.check_files(naming, new.view.as_ref(), new.conflicts.open())?;
         let next = NextVersion { rights, working, new: &new };
         let view = new.view.as_ref();
         if rebased.is_some() {
-            rights.judge_translated(working, view)?;
+            rights.judge_result(working, view)?;
         } else if is_concurrent {
             next.check_merged(&[&deltas[0]], if is_of_client { Chooser::Json } else { Chooser::Lww })?;
             rights.judge_merged(working, &deltas[..1], view)?;
@@ -326,6 +361,23 @@ pub(super) fn repair(
             deltas.extend(merge.clear_deleted(before, &context.core).ok().flatten());
             tracing::warn!(key = %working.key(), %error, "Automerge clients do not get the result of a merge");
         }
+    }
+}
+
+/// Lists a conflict where a merge has taken equal items of two writers for one, and adds that change to `deltas`.
+pub(super) fn list_twins(
+    context: &Context,
+    collection: &Collection,
+    working: &mut WorkingDocument,
+    resolver: Option<&Arc<dyn Resolver>>,
+    before: &Version,
+    deltas: &mut Vec<Delta>,
+) {
+    let Some(document) = working.merge.as_mut().and_then(|merge| merge.as_json()) else { return };
+    let chooser = chooser(&collection.policy, resolver).for_key(working.key.as_str());
+    match document.list_twins(before, &context.core, chooser) {
+        Ok(listed) => deltas.extend(listed),
+        Err(error) => tracing::warn!(key = %working.key, %error, "a conflict about equal items cannot be listed"),
     }
 }
 

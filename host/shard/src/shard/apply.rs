@@ -182,6 +182,7 @@ fn apply_repeatable(shard: ShardView<'_>, effect: &RepeatableEffect, scn: Scn) -
     match effect {
         RepeatableEffect::ListWork(offered) => refused::list(&mut batch, rows, offered)?,
         RepeatableEffect::DiscardWork(ids) => refused::discard(&mut batch, rows, ids)?,
+        RepeatableEffect::DecideWork(decisions) => refused::decide(&mut batch, rows, decisions, scn)?,
         RepeatableEffect::HideHistory(all) => erasures::hide_history(&mut batch, rows, all)?,
         RepeatableEffect::RemoveViews(all) => erasures::remove_views(&mut batch, rows, all)?,
         RepeatableEffect::Scrubbed { node, timeline, up_to } => {

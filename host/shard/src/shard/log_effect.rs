@@ -10,6 +10,7 @@ use super::format::Format;
 use super::keys::answer::ErasedViews;
 use super::keys::attachment::FileChange;
 use super::keys::clock::ClockEvent;
+use super::keys::decided::Decider;
 use super::keys::erasure::Erasure;
 use super::keys::file_notes::FileNote;
 use super::keys::refused::ListedWork;
@@ -39,8 +40,10 @@ pub enum LogEffect {
 pub enum RepeatableEffect {
     /// Lists refused work of one writer, as far as it is new and there is room.
     ListWork(Vec<ListedWork>),
-    /// Consumes those of the ids that are listed.
+    /// Deletes the content of refused work, and consumes those of the ids that are listed. It records nobody as the decider.
     DiscardWork(Vec<Nonce>),
+    /// Consumes those of the ids that are listed, and records who has decided.
+    DecideWork(Vec<(Nonce, Decider)>),
     /// Hides the versions of documents before these, which have the whole content.
     HideHistory(Vec<Erasure>),
     /// Removes erased content from the answers under idempotency keys.
@@ -69,7 +72,7 @@ pub enum RepeatableEffect {
 pub(super) enum Note<'a> {
     Base(&'a LinkNote),
     /// The change applies refused work. It is installed only if this id is not consumed yet.
-    ConsumeWork(Nonce),
+    ConsumeWork(Nonce, Option<Decider>),
 }
 
 /// What the rest of a node must do about an effect.
@@ -187,6 +190,7 @@ impl RepeatableEffect {
             // A discard names no document, so the lists of refused work take the read index.
             Self::ListWork(_) => row(Format::SELECTORS, Nothing, Content, Refuse),
             Self::DiscardWork(_) => row(Format::SELECTORS, Nothing, Content, Allow),
+            Self::DecideWork(_) => row(Format::CUSTODY, Nothing, Content, Allow),
             Self::HideHistory(_) => row(Format::SELECTORS, All, Content, Allow),
             // No read has shown these views since their erasure.
             Self::RemoveViews(_) => row(Format::CUSTODY, Nothing, Upkeep, Allow),

@@ -119,6 +119,7 @@ pub(crate) fn carry_out(api: &Api, action: Action, form: &[u8]) -> Markup {
         Action::SetRule { collection, etag } => rule::set(api, &collection, &etag, &form),
         Action::TryRule { collection } => rule::dry_run(api, &collection, &form),
         Action::ApplyWork { id } => refused::apply(api, &id),
+        Action::ApplyFields { id } => refused::apply_fields(api, &id, &form),
         Action::DiscardWork { id } => refused::discard(api, &id),
         Action::Drain => overview::drain(api, &form),
         Action::Transfer => overview::transfer(api, &form),

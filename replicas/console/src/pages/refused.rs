@@ -1,16 +1,20 @@
 //! The refused work that edges have offered to the core.
 
+use std::collections::BTreeMap;
+
 use axum::http::Method;
 use bytes::Bytes;
 use maud::{Markup, html};
-use serde_json::Value;
+use serde_json::{Value, json};
 use skerry_api::bodies::Wanted;
-use skerry_api::claims::{AllStranded, Claim, ClaimedWrite, StrandedWithClaim};
+use skerry_api::claims::{
+    AllStranded, Claim, ClaimedWrite, FieldChoice, PreviewedWrite, StrandedWithClaim, WorkEffect, WorkPreview,
+};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
 
-use crate::api::{Api, document_path, encoded, if_found, parameter};
-use crate::html::{button, document_link, done, text, time};
+use crate::api::{Api, encoded, malformed, parameter};
+use crate::html::{Form, button, document_link, done, sentence, text, time};
 use crate::limits::{LISTED_MAX, WORK_SHOWN_MAX};
 use crate::links::{Action, Page};
 use crate::values;
@@ -50,6 +54,12 @@ fn work(
     claim: &Claim,
 ) -> Result<Markup, Problem> {
     let id = &entry.id;
+    // Somebody may have decided since the list was read.
+    let previews = match api.get(&format!("{PATH}/{}/preview", encoded(id))) {
+        Err(problem) if problem.kind == ProblemKind::StrandedNotFound => return Ok(html! {}),
+        preview => preview.map(|WorkPreview { writes }| writes)?,
+    };
+    let writes = || claim.writes.iter().zip(&previews).take(LISTED_MAX);
     Ok(html! {
         section class="card" data-key=(id) {
             h2 { "Claim of " (text(&claim.writer)) }
@@ -58,13 +68,22 @@ fn work(
                 dt { "Written" } dd { (time(claim.time)) }
                 dt { "Why it waits" } dd { (text(&entry.detail)) }
             }
-            @for write in claim.writes.iter().take(LISTED_MAX) { (change(api, write)?) }
+            @for (write, preview) in writes() { (change(write, preview)) }
             @if claim.writes.len() > LISTED_MAX {
                 p { code { "skerry stranded show " (id) } " shows all " (claim.writes.len()) " writes of the transaction." }
             }
             details {
                 summary { "Apply" }
                 (button(&Action::ApplyWork { id: id.clone() }, "Merge it with the documents as they are now", &[]))
+            }
+            @if writes().any(|(write, preview)| !write.choices(preview.present.as_ref()).is_empty()) {
+                details {
+                    summary { "Choose fields" }
+                    form action=(Action::ApplyFields { id: id.clone() }) method="post" {
+                        @for (write, preview) in writes() { (choices(write, preview)) }
+                        button { "Apply these fields, and discard the others" }
+                    }
+                }
             }
             details {
                 summary { "Discard" }
@@ -74,31 +93,57 @@ fn work(
     })
 }
 
-fn change(
-    api: &Api,
-    write @ ClaimedWrite { collection, key, base, value, wanted }: &ClaimedWrite,
-) -> Result<Markup, Problem> {
-    let at = Address { collection: collection.clone(), key: key.clone() };
-    let present = match api.get(&document_path(&at)) {
-        Err(problem) if problem.kind == ProblemKind::CollectionNotFound => None,
-        found => if_found(found)?,
-    };
-    let overlaps = present.as_ref().map(|present| write.overlaps(present)).filter(|fields| !fields.is_empty());
-    let [base, value] = [base, value].map(|document| document.clone().map(Value::Object));
-    Ok(html! {
+fn change(write: &ClaimedWrite, PreviewedWrite { present, effect, .. }: &PreviewedWrite) -> Markup {
+    let at = Address { collection: write.collection.clone(), key: write.key.clone() };
+    let [base, value, present] = [&write.base, &write.value, present].map(|it| it.clone().map(Value::Object));
+    html! {
         h3 { (document_link(&at)) }
-        @match wanted {
+        @match &write.wanted {
             Wanted::Put(_) | Wanted::Patch(_) => (values::differences(base.as_ref(), value.as_ref())),
             Wanted::Operation(operation) | Wanted::Settle(operation) => p { "Apply " (values::inline(operation)) },
             Wanted::Delete => p { "Delete the document." },
         }
-        (super::attachments::section(&at, &crate::api::json(wanted)))
-        @if let Some(fields) = overlaps {
-            p { strong { "Others have written these values since: " } (values::inline(&Value::Object(fields))) }
-        } @else if present.is_none() && base.is_some() {
-            p { strong { "The document does not exist now." } }
+        (super::attachments::section(&at, &crate::api::json(&write.wanted)))
+        @if present.is_none() && base.is_some() { p { strong { "The document does not exist now." } } }
+        @match effect {
+            WorkEffect::Written { value } => {
+                p { strong { "Applying it changes the present document like this:" } }
+                (values::differences(present.as_ref(), Some(&value.clone().into())))
+            }
+            WorkEffect::Unchanged => p { strong { "Applying it leaves the present document as it is." } },
+            WorkEffect::Deleted => p { strong { "Applying it deletes the present document." } },
+            WorkEffect::Refused { detail } => p { strong { (sentence(detail)) } },
+            WorkEffect::Operated { .. } => {}
         }
-    })
+    }
+}
+
+/// The name of each input is a JSON array with a document and a field. The hidden one has no field: it says that the document has a
+/// choice, so that none of its fields counts unless it is ticked.
+fn choices(write: &ClaimedWrite, PreviewedWrite { present, .. }: &PreviewedWrite) -> Markup {
+    let document = format!("{}/{}", write.collection, write.key);
+    let choices = write.choices(present.as_ref());
+    let [saved, present] = [&write.value, present].map(|it| Value::from(it.clone()));
+    html! {
+        @if !choices.is_empty() { input type="hidden" name=(json!([document])) value=""; }
+        @for pointer in &choices {
+            p { label {
+                input type="checkbox" name=(json!([document, pointer])) value="";
+                " " (text(&document)) " " code { (text(pointer)) } ": "
+                (values::optional(present.pointer(pointer))) " becomes " (values::optional(saved.pointer(pointer)))
+            } }
+        }
+    }
+}
+
+pub(super) fn apply_fields(api: &Api, id: &str, form: &Form) -> Result<Markup, Problem> {
+    let mut fields = BTreeMap::<_, Vec<_>>::new();
+    for name in form.names() {
+        let mut parts = serde_json::from_str::<Vec<String>>(name).map_err(malformed)?.into_iter();
+        fields.entry(parts.next().unwrap_or_default()).or_default().extend(parts);
+    }
+    api.post(&format!("{PATH}/{}/apply-fields", encoded(id)), &FieldChoice { fields })?;
+    Ok(done(html! { p { "The chosen fields are applied." } }))
 }
 
 pub(super) fn apply(api: &Api, id: &str) -> Result<Markup, Problem> {

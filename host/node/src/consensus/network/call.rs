@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use skerry_channel::authority::{Authority, Scope};
 use skerry_model::Nonce;
-use skerry_model::request::{Address, Conditions, WriteRequest};
+use skerry_model::request::{Address, Conditions, ETag, WriteRequest};
 use skerry_model::transaction::TransactionId;
 
 use super::message::{Request, Response};
@@ -16,6 +17,7 @@ use crate::messages::transaction::{OpenRequest, TransactionRequest};
 use crate::shard::DocumentId;
 use crate::shard::catalog::attachments::FileStore;
 use crate::shard::catalog::change::CatalogChange;
+use crate::shard::keys::decided::Decider;
 use crate::shard::keys::erasure::ErasureScope;
 use crate::shard::log_effect::RepeatableEffect;
 
@@ -25,6 +27,8 @@ pub enum PeerCall {
     Base(Request),
     /// A client's write, for the leader.
     Write { authority: Authority, at: Address, request: WriteRequest },
+    /// A client's undelete, for the leader.
+    Undelete { authority: Authority, request: Box<Undelete> },
     /// A step of a transaction, for the leader.
     Transaction { sender: TransactionSender, request: TransactionRequest },
     /// A request in an open transaction, for the node that keeps it. Only its `owner` may use the transaction.
@@ -47,12 +51,22 @@ pub enum PeerReply {
     StalledJobs(Vec<StalledJob>),
 }
 
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Undelete {
+    pub at: Address,
+    /// The version that the delete has ended.
+    pub deleted: ETag,
+    pub is_dry_run: bool,
+}
+
 /// For whom a leader takes a step of a transaction. The plan of each written document has the signature.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TransactionSender {
     pub scope: Scope,
     /// The refused work that the transaction applies.
     pub consumes: Option<Nonce>,
+    /// Who applies it. Since format 17.
+    pub decider: Option<Decider>,
 }
 
 /// What the sender of a call does while the leader is silent.
@@ -77,7 +91,7 @@ impl PeerCall {
         match self {
             Self::Base(request) => request.traits(),
             Self::Transaction { request, .. } => urgent(request.may_be_repeated()),
-            Self::Write { .. } | Self::Open { .. } | Self::ChangeCatalog { .. } => ONCE,
+            Self::Write { .. } | Self::Undelete { .. } | Self::Open { .. } | Self::ChangeCatalog { .. } => ONCE,
             Self::Log(_) | Self::Erase { .. } => urgent(true),
             Self::ProbeStore(_) | Self::StalledJobs => REPEATED,
         }

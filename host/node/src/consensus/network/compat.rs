@@ -4,6 +4,7 @@
 //! | call | carrier | response |
 //! |---|---|---|
 //! | `Log`, `Erase` | [`Request::ReadIndex`] | [`Response::Token`] |
+//! | `Undelete` | [`Request::ReadIndex`] | [`Response::Written`] |
 //! | `ProbeStore` | [`Request::ReadIndex`] | [`Response::Audited`] |
 //! | `StalledJobs` | [`Request::Health`] | [`Response::Failed`] with an addition. An older node responds with its health |
 
@@ -18,7 +19,7 @@ use skerry_channel::user::User;
 use skerry_model::problem::Problem;
 use skerry_model::{NodeId, Nonce, ShardId};
 
-use super::call::{PeerCall, PeerReply, TransactionSender};
+use super::call::{PeerCall, PeerReply, TransactionSender, Undelete};
 use super::hello::refusal_of_removed;
 use super::message::{Request, Response};
 use super::wire;
@@ -27,6 +28,7 @@ use crate::shard::DocumentId;
 use crate::shard::catalog::attachments::FileStore;
 use crate::shard::catalog::change::SettingStep;
 use crate::shard::compat::log::{EffectAddition, StoredChange};
+use crate::shard::keys::decided::Decider;
 use crate::shard::keys::erasure::ErasureScope;
 
 /// Without additions, it has the bytes of a [`Call`](super::message::Call).
@@ -44,7 +46,7 @@ struct Additions {
     /// Missing if the sender's node has checked the rights by the key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rights: Option<Arc<Rights>>,
-    /// The signature for a request in an open transaction.
+    /// The signature for an undelete, and for a request in an open transaction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     writer: Option<User>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -62,6 +64,10 @@ struct Additions {
     /// The restore to which a write belongs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     restore: Option<Nonce>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    undelete: Option<Box<Undelete>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    decider: Option<Decider>,
 }
 
 /// Without an addition, it has the bytes of a [`Reply`](super::message::Reply).
@@ -111,7 +117,11 @@ impl Additions {
                 PeerCall::Write { authority, at, request }
             }
             Request::Transaction(request) => {
-                let sender = TransactionSender { scope: self.take_scope(), consumes: self.consumes.take() };
+                let sender = TransactionSender {
+                    scope: self.take_scope(),
+                    consumes: self.consumes.take(),
+                    decider: self.decider.take(),
+                };
                 PeerCall::Transaction { sender, request }
             }
             Request::Open(owner, id, request) => {
@@ -133,6 +143,8 @@ impl Additions {
                     PeerCall::Log(effect)
                 } else if let Some((scope, documents)) = self.erase.take() {
                     PeerCall::Erase { scope, documents }
+                } else if let Some(request) = self.undelete.take() {
+                    PeerCall::Undelete { authority: Authority::decode(self.writer.take(), self.take_scope()), request }
                 } else if let Some(store) = self.store.take() {
                     PeerCall::ProbeStore(store)
                 } else {
@@ -159,9 +171,16 @@ impl Additions {
                     None => Request::Write(at, request),
                 }
             }
-            PeerCall::Transaction { sender: TransactionSender { scope, consumes }, request } => {
+            PeerCall::Undelete { authority, request } => {
+                self.put_scope(authority.scope());
+                self.writer = authority.signature().map(|signature| signature.encoded().clone());
+                self.undelete = Some(request);
+                Request::ReadIndex
+            }
+            PeerCall::Transaction { sender: TransactionSender { scope, consumes, decider }, request } => {
                 self.put_scope(&scope);
                 self.consumes = consumes;
+                self.decider = decider;
                 Request::Transaction(request)
             }
             PeerCall::Open { owner, authority, id, request } => {

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use skerry_channel::refused::WorkFate;
 use skerry_model::problem::Problem;
 use skerry_model::{CollectionId, DocumentKey, Epoch, Nonce, Ordinal, Origin, Scn, VersionId};
 use skerry_store::{Batch, Direction, Limit, OrderedStore};
@@ -116,7 +115,7 @@ impl<'a> ChangeInstaller<'a> {
         }
         // Two changes that consume one id share a document, so they are never in one record, and an intent keeps the other out.
         for note in &writes.notes {
-            if let Note::ConsumeWork(id) = note.decode()
+            if let Note::ConsumeWork(id, _) = note.decode()
                 && refused::consumed(self.shard.rows, id)?.is_some()
                 && !SharedMistake::WorkCountsTwice.is_made()
             {
@@ -156,10 +155,13 @@ impl<'a> ChangeInstaller<'a> {
     }
 
     fn install_note(&mut self, note: &LinkNote) -> Result<(), Error> {
+        let scn = self.application.scn;
         let batch = &mut self.application.batch;
         let note = match note.decode() {
             Note::Base(note) => note,
-            Note::ConsumeWork(id) => return Ok(refused::consume(batch, self.shard.rows, id, WorkFate::Applied)?),
+            Note::ConsumeWork(id, decider) => {
+                return Ok(super::refused::consume(batch, self.shard.rows, id, decider.as_ref(), scn)?);
+            }
         };
         match note {
             LinkNote::Piece => {}

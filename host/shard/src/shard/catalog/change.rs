@@ -51,6 +51,11 @@ pub enum SettingStep {
         url: String,
     },
     Custody(CustodyStep),
+    /// Sets or removes the role that may discard the refused work of a collection.
+    SetReviewers {
+        name: CollectionName,
+        role: Option<String>,
+    },
 }
 
 /// What a change needs before it may be logged.
@@ -98,6 +103,7 @@ impl SettingStep {
         match self {
             Self::SetRule { .. } => row(Format::SELECTORS, "write rules", Refuse),
             Self::SetExpiry { .. } => row(Format::SELECTORS, "expiries", Refuse),
+            Self::SetReviewers { .. } => row(Format::CUSTODY, "reviewers", Refuse),
             // The files may have filled the disk.
             Self::SetFileStore(_) => row(Format::SELECTORS, "attachments", Allow),
             Self::EndMove(_) | Self::SetHolder { .. } => row(Format::CUSTODY, "moves of attachments", Allow),
@@ -127,6 +133,7 @@ impl CatalogChange {
             Self::Setting(
                 SettingStep::SetRule { name, .. }
                 | SettingStep::SetExpiry { name, .. }
+                | SettingStep::SetReviewers { name, .. }
                 | SettingStep::InheritErasures { name, .. }
                 | SettingStep::Together { name, .. },
             ) => Some(name),
@@ -191,6 +198,9 @@ impl Catalog {
             CatalogChange::Setting(SettingStep::SetExpiry { name, expiry }) => {
                 self.check_expiry(name, expiry.as_ref())?
             }
+            CatalogChange::Setting(SettingStep::SetReviewers { name, role }) => {
+                self.check_reviewers(name, role.as_deref())?
+            }
             CatalogChange::Setting(SettingStep::SetFileStore(store)) => self.check_file_store(store)?,
             CatalogChange::Setting(SettingStep::EndMove(url)) => {
                 !self.file_store().filter(|store| store.url == *url).ok_or_else(store_has_changed)?.sources.is_empty()
@@ -230,6 +240,7 @@ impl Catalog {
         match step {
             SettingStep::SetRule { name, plugin } => next.set_rule(name, plugin.as_ref()),
             SettingStep::SetExpiry { name, expiry } => next.set_expiry(name, expiry.as_ref()),
+            SettingStep::SetReviewers { name, role } => next.set_reviewers(name, role.as_deref()),
             SettingStep::SetFileStore(store) => next.set_file_store(store),
             SettingStep::EndMove(_) => next.file_store = self.file_store().map(FileStore::without_sources),
             SettingStep::SetHolder { node, url } => {

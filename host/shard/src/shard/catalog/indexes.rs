@@ -14,6 +14,7 @@ use skerry_query::limits::INDEXES_MAX;
 
 use super::change::{CatalogChange, SettingStep};
 use super::expiry::ExpiryEntry;
+use super::reviewers::ReviewersEntry;
 use super::rules::RuleEntry;
 use super::shared::{Birth, SharedCatalog};
 use super::{Catalog, Collection, links};
@@ -37,7 +38,7 @@ pub struct DeclaredIndex {
     pub index: Index,
 }
 
-/// The indexes, the write rule, the expiry and the origin of a collection, as one cluster tells them to another.
+/// The indexes, the write rule, the expiry, the reviewers and the origin of a collection, as one cluster tells them to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedIndexes {
     birth: Birth,
@@ -47,6 +48,8 @@ pub struct SharedIndexes {
     pub(super) rule: RuleEntry,
     #[serde(default, skip_serializing_if = "is_default")]
     expiry: ExpiryEntry,
+    #[serde(default, skip_serializing_if = "is_default")]
+    reviewers: ReviewersEntry,
     /// When the original of a restored collection was created. It is logged as a step of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     original: Option<Scn>,
@@ -170,12 +173,24 @@ impl Catalog {
             let rule = self.rules.get(name).cloned().unwrap_or_default();
             let expiry = self.expiry_entry(name);
             let original = self.originals.get(name).copied();
-            let has_any =
-                !is_default(&known.indexes) || !is_default(&rule) || !is_default(&expiry) || original.is_some();
+            let reviewers = self.reviewers.get(name).cloned().unwrap_or_default();
+            let has_any = !is_default(&known.indexes)
+                || !is_default(&rule)
+                || !is_default(&expiry)
+                || !is_default(&reviewers)
+                || original.is_some();
             has_any.then(|| {
                 (
                     name.clone(),
-                    SharedIndexes { birth, revision: known.indexes.revision, definitions, rule, expiry, original },
+                    SharedIndexes {
+                        birth,
+                        revision: known.indexes.revision,
+                        definitions,
+                        rule,
+                        expiry,
+                        reviewers,
+                        original,
+                    },
                 )
             })
         });
@@ -201,7 +216,9 @@ impl Catalog {
             return Ok(false);
         };
         if !known.indexes.yield_to(theirs) {
-            return Ok(self.is_newer_rule(name, &theirs.rule) || self.is_newer_expiry(name, &theirs.expiry));
+            return Ok(self.is_newer_rule(name, &theirs.rule)
+                || self.is_newer_expiry(name, &theirs.expiry)
+                || self.are_newer_reviewers(name, &theirs.reviewers));
         }
         if !theirs.definitions.is_sorted_by(|one, next| one.name < next.name) {
             return Err(links::Error::Malformed("a list of indexes").into());
@@ -219,6 +236,9 @@ impl Catalog {
         }
         if self.is_newer_expiry(name, &theirs.expiry) {
             self.put_expiry(name, theirs.expiry.clone());
+        }
+        if self.are_newer_reviewers(name, &theirs.reviewers) {
+            self.reviewers.insert(name.clone(), theirs.reviewers.clone());
         }
     }
 

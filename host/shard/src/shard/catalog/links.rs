@@ -347,6 +347,14 @@ impl Links {
         self.check_caught_up(|catch_up| catch_up.is_restore)
     }
 
+    /// Whether a linked cluster may still bring writes that a restore has lost. Unlike in [`Self::check_restored`], a paused
+    /// link counts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_bring_lost_writes(&self) -> bool {
+        self.awaited(|_, catch_up| catch_up.is_restore).is_some()
+    }
+
     /// Checks that no transaction of a linked cluster is in a collection only in part.
     ///
     /// # Errors
@@ -604,6 +612,14 @@ impl Catalog {
     pub fn merges_feeds_with(&self, cluster: ClusterId) -> bool {
         let format = self.links.members.get(&cluster).map(|it| Release::read_announced(&it.description.release).reads);
         self.links_transactions() && format >= Some(Format::LINKED_TRANSACTIONS)
+    }
+
+    /// Whether all nodes and linked clusters compare concurrent answers to a question.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn compares_answers(&self) -> bool {
+        let is_upgraded = |other: &Description| Release::read_announced(&other.release).reads >= Format::CUSTODY;
+        self.format >= Format::CUSTODY && self.links.others().all(|(_, other, _)| is_upgraded(other))
     }
 
     /// How many feeds this cluster pulls from another one.

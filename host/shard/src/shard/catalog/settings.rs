@@ -23,6 +23,8 @@ pub struct CollectionSettings {
     pub indexes: Vec<IndexDefinition>,
     pub rule: Option<PluginName>,
     pub expiry: Option<Expiry>,
+    /// The role that may discard refused work.
+    pub reviewers: Option<String>,
 }
 
 /// The settings with which a collection is created. [`Collection`] explains them.
@@ -62,7 +64,7 @@ impl CollectionSettings {
     /// same options. `origin` is the SCN at which the collection that is restored was created.
     #[must_use]
     pub fn restoration(self, name: &CollectionName, restore: Nonce, origin: Option<Scn>) -> CatalogChange {
-        let Self { options, schema, indexes, rule, expiry } = self;
+        let Self { options, schema, indexes, rule, expiry, reviewers } = self;
         let mut parts: Vec<CatalogChange> = vec![options.creation(name.clone()).into()];
         parts.extend(origin.map(|since| SettingStep::InheritErasures { name: name.clone(), since }.into()));
         parts.push(CatalogStep::SetSchema { name: name.clone(), schema }.into());
@@ -72,6 +74,7 @@ impl CollectionSettings {
         parts.push(SettingStep::SetRule { name: name.clone(), plugin: rule }.into());
         let expiry = expiry.map(|expiry| Expiry { is_restored: true, ..expiry });
         parts.push(SettingStep::SetExpiry { name: name.clone(), expiry }.into());
+        parts.push(SettingStep::SetReviewers { name: name.clone(), role: reviewers }.into());
         parts.push(CatalogStep::Restore { name: name.clone(), step: RestoreStep::Begin(restore) }.into());
         SettingStep::Together { name: name.clone(), parts }.into()
     }
@@ -91,6 +94,7 @@ impl Catalog {
             indexes: collection.indexes.definitions().cloned().collect(),
             rule: self.rule(name).cloned(),
             expiry: self.expiry(name).cloned(),
+            reviewers: self.reviewers(name).map(str::to_owned),
         }
     }
 
@@ -101,6 +105,7 @@ impl Catalog {
             rules,
             expiries,
             expiry_revisions,
+            reviewers,
             originals,
             restores,
             links,
@@ -120,6 +125,7 @@ impl Catalog {
         rules.remove(name);
         expiries.remove(name);
         expiry_revisions.remove(name);
+        reviewers.remove(name);
         originals.remove(name);
         if let Some(shared) = collections.remove(name).as_ref().and_then(Collection::shared) {
             links.ended.insert(shared.birth, End::Deleted);

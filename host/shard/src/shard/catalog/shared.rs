@@ -205,7 +205,7 @@ impl Catalog {
     pub fn for_clusters(&self) -> SharedCatalog {
         let collections = self.collections.iter().filter_map(|(name, collection)| {
             // The schema, the indexes and the rule travel under revisions of their own. Only the home deletes expired documents.
-            let CollectionSettings { options, schema: _, indexes: _, rule: _, expiry: _ } =
+            let CollectionSettings { options, schema: _, indexes: _, rule: _, expiry: _, reviewers: _ } =
                 self.settings_of(name, collection);
             let CollectionOptions { policy, template, text, settle, inbox, is_local: _ } = options;
             let pinned = match &policy {

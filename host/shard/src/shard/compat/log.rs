@@ -5,10 +5,11 @@
 //! |---|---|
 //! | [`LogEffect::Repeatable`] | [`Effect::Nothing`] |
 //! | [`CatalogChange::Setting`] | a [`CatalogStep::RaiseFormat`] to format 16 |
-//! | `Note::ConsumeWork` | a [`LinkNote::Reissue`] in collection 0 |
+//! | `Note::ConsumeWork` | a [`LinkNote::Reissue`] in collection 0. Its key has the id, and since format 17 the decider |
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use skerry_model::limits::KEY_BYTES_MAX;
 use skerry_model::{ClusterId, CollectionId, NodeId, Nonce, Timeline, VersionId};
 
 use crate::shard::catalog::CatalogStep;
@@ -17,6 +18,7 @@ use crate::shard::format::Format;
 use crate::shard::keys::answer::ErasedViews;
 use crate::shard::keys::attachment::FileChange;
 use crate::shard::keys::clock::ClockEvent;
+use crate::shard::keys::decided::{Decider, WorkOutcome};
 use crate::shard::keys::erasure::Erasure;
 use crate::shard::keys::file_notes::FileNote;
 use crate::shard::keys::refused::ListedWork;
@@ -42,6 +44,7 @@ pub enum EffectAddition {
     NoteFiles(FileNote),
     Clock(ClockEvent),
     ListTorn(TornDocuments),
+    DecideWork(Vec<(Nonce, Decider)>),
 }
 
 impl From<RepeatableEffect> for EffectAddition {
@@ -49,6 +52,7 @@ impl From<RepeatableEffect> for EffectAddition {
         match effect {
             RepeatableEffect::ListWork(work) => Self::ListWork(work),
             RepeatableEffect::DiscardWork(ids) => Self::DiscardWork(ids),
+            RepeatableEffect::DecideWork(decisions) => Self::DecideWork(decisions),
             RepeatableEffect::HideHistory(erasures) => Self::HideHistory(erasures),
             RepeatableEffect::Scrubbed { node, timeline, up_to } => Self::Scrubbed(node, timeline, up_to),
             RepeatableEffect::RemoveViews(views) => Self::RemoveViews(views),
@@ -69,6 +73,7 @@ impl EffectAddition {
             Self::Step(_) => return None,
             Self::ListWork(work) => RepeatableEffect::ListWork(work),
             Self::DiscardWork(ids) => RepeatableEffect::DiscardWork(ids),
+            Self::DecideWork(decisions) => RepeatableEffect::DecideWork(decisions),
             Self::HideHistory(erasures) => RepeatableEffect::HideHistory(erasures),
             Self::Scrubbed(node, timeline, up_to) => RepeatableEffect::Scrubbed { node, timeline, up_to },
             Self::RemoveViews(views) => RepeatableEffect::RemoveViews(views),
@@ -136,14 +141,34 @@ impl From<Record> for LogRecord {
 impl LinkNote {
     /// The stored form of `Note::ConsumeWork`.
     #[must_use]
-    pub fn consuming(id: Nonce) -> Self {
-        Self::Reissue((NO_COLLECTION, id.to_string().parse().expect("digits are a key")), Reissued::default())
+    pub fn deciding(id: Nonce, decider: Option<&Decider>) -> Self {
+        let mut key = id.to_string();
+        if let Some(Decider { outcome, name, keeps_content }) = decider {
+            let outcome = OUTCOMES.iter().position(|known| known == outcome).expect("the list has every outcome");
+            let name = name.replace(char::is_control, " ");
+            key = format!("{key} {outcome} {} {name}", u8::from(*keeps_content));
+            key.truncate(key.floor_char_boundary(KEY_BYTES_MAX));
+        }
+        Self::Reissue((NO_COLLECTION, key.parse().expect("a short line of text is a key")), Reissued::default())
     }
 
     pub(in crate::shard) fn decode(&self) -> Note<'_> {
         match self {
-            Self::Reissue((NO_COLLECTION, key), _) if let Ok(id) = key.as_str().parse() => Note::ConsumeWork(id),
+            Self::Reissue((NO_COLLECTION, key), _) if let Some(note) = consumption(key.as_str()) => note,
             note => Note::Base(note),
         }
     }
+}
+
+/// A note has the position in this list.
+const OUTCOMES: [WorkOutcome; 4] =
+    [WorkOutcome::Applied, WorkOutcome::AppliedInPart, WorkOutcome::Retried, WorkOutcome::Discarded];
+
+fn consumption(key: &str) -> Option<Note<'static>> {
+    let mut words = key.splitn(4, ' ');
+    let id = words.next()?.parse().ok()?;
+    let Some(outcome) = words.next() else { return Some(Note::ConsumeWork(id, None)) };
+    let outcome = *OUTCOMES.get(outcome.parse::<usize>().ok()?)?;
+    let keeps_content = words.next()? == "1";
+    Some(Note::ConsumeWork(id, Some(Decider { outcome, name: words.next()?.to_owned(), keeps_content })))
 }

@@ -27,6 +27,8 @@ pub enum CopyKind {
     /// So has the response under an idempotency key.
     Response,
     RefusedWork,
+    /// It comes after the refused work, so that an erasure also finds an entry that is discarded meanwhile.
+    DiscardedWork,
     Stranded,
     Suspect,
     /// The row names the objects of an attachment.
@@ -77,6 +79,7 @@ impl RowKind {
             Self::Decision => Some(CopyKind::Decision),
             Self::Answer => Some(CopyKind::Response),
             Self::RefusedWork => Some(CopyKind::RefusedWork),
+            Self::DiscardedWork => Some(CopyKind::DiscardedWork),
             Self::Stranded => Some(CopyKind::Stranded),
             Self::Suspect => Some(CopyKind::Suspect),
             Self::Attachment => Some(CopyKind::File),
@@ -118,6 +121,8 @@ impl RowKind {
             | Self::RefusedByOwner
             | Self::ConsumedWork
             | Self::RefusedWithFiles
+            | Self::DecidedWork
+            | Self::DiscardedByOwner
             | Self::IndexStates
             | Self::AttachmentFeed
             | Self::AttachmentCursor
@@ -145,6 +150,7 @@ impl CopyKind {
             Self::Intent => (false, InApply, InApply, BeforeScrub, false),
             Self::Decision | Self::Response => (true, BeforeScrub, BeforeScrub, BeforeScrub, false),
             Self::RefusedWork => (true, AtOnce, WORK, WORK, true),
+            Self::DiscardedWork => (true, AtOnce, AtOnce, BeforeScrub, false),
             Self::Stranded => (true, AtOnce, STRANDED, STRANDED, true),
             Self::Suspect => (true, AtOnce, SUSPECT, SUSPECT, true),
             Self::File => (false, InStore, InStore, InStore, false),
@@ -234,7 +240,7 @@ fn decode(key: &[u8], row: &[u8]) -> Result<Option<DetachedCopy>, Error> {
             let id = CopyId::Response(answer::decode_key(key)?);
             stored.result.ok().map(|answer| of_answer(id, answer))
         }
-        CopyKind::RefusedWork => Some(of_work(super::decode("refused work", row)?)),
+        CopyKind::RefusedWork | CopyKind::DiscardedWork => Some(of_work(super::decode("refused work", row)?)),
         CopyKind::Stranded => {
             let listed: StrandedDocument = super::decode("stranded document", row)?;
             Some(of_stranded(CopyId::Stranded(listed.id()), listed))
@@ -266,6 +272,7 @@ fn of_stranded(id: CopyId, StrandedDocument { at, time_ms, content, .. }: Strand
     DetachedCopy { id, as_of: listed_at(time_ms), contents: vec![Content { at, json }] }
 }
 
-fn listed_at(time_ms: i64) -> Scn {
+#[must_use]
+pub fn listed_at(time_ms: i64) -> Scn {
     Scn::at_millis(u64::try_from(time_ms).unwrap_or_default())
 }

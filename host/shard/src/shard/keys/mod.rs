@@ -23,6 +23,8 @@ pub(crate) mod compact;
 pub mod conflict;
 #[doc(hidden)]
 pub mod copies;
+#[doc(hidden)]
+pub mod decided;
 pub mod decision;
 pub mod edge;
 pub mod edge_control;
@@ -108,6 +110,9 @@ pub(super) enum RowKind {
     RefusedByOwner = 0x57,
     ConsumedWork = 0x58,
     RefusedWithFiles = 0x59,
+    DecidedWork = 0x5a,
+    DiscardedWork = 0x5b,
+    DiscardedByOwner = 0x5c,
     IndexStates = 0x60,
     IndexEntry = 0x61,
     Attachment = 0x70,

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use skerry_channel::refused::{RefusedWork, WorkFate};
 use skerry_channel::rights::Rights;
@@ -45,9 +46,13 @@ impl Room {
     /// # Errors
     /// When a row cannot be read, or decoded.
     pub fn of(rows: &dyn OrderedStore, writer: &str) -> Result<Self, Error> {
+        Self::counted_in(rows, RowKind::RefusedByOwner, writer)
+    }
+
+    pub(super) fn counted_in(rows: &dyn OrderedStore, kind: RowKind, writer: &str) -> Result<Self, Error> {
         let mut room = Self { entries: LISTED_WORK_MAX, bytes: LISTED_WORK_BYTES_MAX };
         for (_, row) in
-            rows.scan(&KeyRange::prefix(of_writer(writer)), Limit::rows(LISTED_WORK_MAX), Direction::Forward)?
+            rows.scan(&KeyRange::prefix(of_writer(kind, writer)), Limit::rows(LISTED_WORK_MAX), Direction::Forward)?
         {
             room.entries -= 1;
             room.bytes = room.bytes.saturating_sub(super::decode("size of refused work", &row)?);
@@ -62,12 +67,12 @@ impl Room {
     }
 }
 
-fn key(kind: RowKind, id: Nonce) -> Bytes {
+pub(super) fn key(kind: RowKind, id: Nonce) -> Bytes {
     [&[kind as u8][..], id.as_bytes()].concat().into()
 }
 
-fn of_writer(writer: &str) -> Vec<u8> {
-    [&[RowKind::RefusedByOwner as u8][..], &blake3::hash(writer.as_bytes()).as_bytes()[..16]].concat()
+fn of_writer(kind: RowKind, writer: &str) -> Vec<u8> {
+    [&[kind as u8][..], &blake3::hash(writer.as_bytes()).as_bytes()[..16]].concat()
 }
 
 fn of_document(at: &Address) -> Vec<u8> {
@@ -85,8 +90,8 @@ pub fn with_files(rows: &dyn OrderedStore, at: &Address) -> Result<Vec<Nonce>, E
     found.iter().map(|(_, row)| Ok(super::decode("id of refused work", row)?)).collect()
 }
 
-fn counted_key(listed: &ListedWork) -> Bytes {
-    [&of_writer(&listed.writer)[..], listed.id.as_bytes()].concat().into()
+pub(super) fn counted_key(kind: RowKind, writer: &str, id: Nonce) -> Bytes {
+    [&of_writer(kind, writer)[..], id.as_bytes()].concat().into()
 }
 
 /// # Errors
@@ -100,8 +105,17 @@ pub fn read(rows: &dyn OrderedStore, id: Nonce) -> Result<Option<ListedWork>, Er
 /// # Errors
 /// When a row cannot be read, or decoded.
 pub fn next(rows: &dyn OrderedStore, after: Option<Nonce>) -> Result<Option<ListedWork>, Error> {
-    let all = KeyRange::prefix(Bytes::from_static(&[RowKind::RefusedWork as u8]));
-    let range = after.into_iter().fold(all, |all, id| all.behind(key(RowKind::RefusedWork, id), Direction::Forward));
+    first_after(rows, RowKind::RefusedWork, after)
+}
+
+/// The first row after an id, of a kind whose keys are ids.
+pub(super) fn first_after<T: DeserializeOwned>(
+    rows: &dyn OrderedStore,
+    kind: RowKind,
+    after: Option<Nonce>,
+) -> Result<Option<T>, Error> {
+    let all = KeyRange::prefix(Bytes::from(vec![kind as u8]));
+    let range = after.into_iter().fold(all, |all, id| all.behind(key(kind, id), Direction::Forward));
     let first = rows.scan(&range, Limit::rows(1), Direction::Forward)?.pop();
     Ok(first.map(|(_, row)| super::decode("refused work", &row)).transpose()?)
 }
@@ -122,16 +136,23 @@ pub fn is_listed(rows: &dyn OrderedStore, id: Nonce) -> Result<bool, Error> {
 
 pub(crate) fn list(batch: &mut Batch, listed: &ListedWork) {
     batch.put(key(RowKind::RefusedWork, listed.id), super::encode(listed));
-    batch.put(counted_key(listed), super::encode(&listed.work.bytes()));
+    batch.put(counted_key(RowKind::RefusedByOwner, &listed.writer, listed.id), super::encode(&listed.work.bytes()));
     file_keys(listed).for_each(|key| batch.put(key, super::encode(&listed.id)));
 }
 
-pub(crate) fn consume(batch: &mut Batch, rows: &dyn OrderedStore, id: Nonce, fate: WorkFate) -> Result<(), Error> {
-    if let Some(listed) = read(rows, id)? {
+/// Returns the entry, if this shard has listed it.
+pub(crate) fn consume(
+    batch: &mut Batch,
+    rows: &dyn OrderedStore,
+    id: Nonce,
+    fate: WorkFate,
+) -> Result<Option<ListedWork>, Error> {
+    let listed = read(rows, id)?;
+    if let Some(listed) = &listed {
         batch.delete(key(RowKind::RefusedWork, id));
-        batch.delete(counted_key(&listed));
-        file_keys(&listed).for_each(|key| batch.delete(key));
+        batch.delete(counted_key(RowKind::RefusedByOwner, &listed.writer, id));
+        file_keys(listed).for_each(|key| batch.delete(key));
     }
     batch.put(key(RowKind::ConsumedWork, id), super::encode(&fate));
-    Ok(())
+    Ok(listed)
 }

@@ -43,9 +43,9 @@ pub(super) async fn begin(client: &Client, name: &CollectionName, settings: &Set
     Ok(())
 }
 
-/// Sets the rest once the documents are back. An expiry cannot be paused there, so it is left out.
+/// Sets the rest once the documents are back. An expiry cannot be paused there, so it is left out. Such a cluster has no reviewers.
 pub(super) async fn finish(client: &Client, name: &CollectionName, settings: &Settings) -> Result<(), Error> {
-    let Settings { options: _, indexes: _, rule, schema, expiry: _ } = settings;
+    let Settings { options: _, indexes: _, rule, schema, expiry: _, reviewers: _ } = settings;
     if let Some(plugin) = rule {
         client.set_rule(name, plugin).await?;
     }

@@ -114,12 +114,13 @@ impl<'a> Target<'a> {
 
     fn warn_about_settings(&self, old: &Settings) {
         let name = self.written;
-        let Settings { schema, indexes, rule, expiry, options: _ } = &self.settings;
+        let Settings { schema, indexes, rule, expiry, reviewers, options: _ } = &self.settings;
         let lacking = [
             ("schema", old.schema.is_some() && schema.is_none()),
             ("indexes", !old.indexes.is_empty() && indexes.is_empty()),
             ("write rule", old.rule.is_some() && rule.is_none()),
             ("expiry", old.expiry.is_some() && expiry.is_none()),
+            ("reviewers", old.reviewers.is_some() && reviewers.is_none()),
         ];
         let lacking = Vec::from_iter(lacking.into_iter().filter(|(_, lacks)| *lacks).map(|(setting, _)| setting));
         if !lacking.is_empty() && !self.only_missing {

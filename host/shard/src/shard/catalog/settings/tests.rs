@@ -32,6 +32,7 @@ fn every_setting() -> CollectionSettings {
         schema: view(json!({ "required": ["total"] })),
         indexes: vec![IndexDefinition { name: "by-total".parse().unwrap(), fields: vec!["total".to_owned()] }],
         rule: Some("rule".parse().unwrap()),
+        reviewers: Some("office".to_owned()),
         expiry: Some(Expiry {
             field: "closed".to_owned(),
             after_seconds: 9,
@@ -101,7 +102,8 @@ fn a_collection_that_is_created_again_inherits_no_setting() {
     let deleted = after(&restored, CatalogStep::DeleteCollection { name: orders() }.into());
     let options = every_setting().options;
     let created = after(&deleted, options.clone().creation(orders()).into());
-    let bare = CollectionSettings { options, schema: None, indexes: Vec::new(), rule: None, expiry: None };
+    let bare =
+        CollectionSettings { options, schema: None, indexes: Vec::new(), rule: None, expiry: None, reviewers: None };
     assert_eq!(created.settings(&orders()), Some(bare));
     assert!(created.restores.open().is_empty());
 }

@@ -1,0 +1,74 @@
+//! Judges the [creations of edges with selectors](skerry_channel::creation). If the core had the document before, the write is the save
+//! of a form whose document has left the edge. It has no base, so a merge would double its lists and texts.
+
+use serde_json::Value;
+use skerry_channel::creation::SelectedCreation;
+use skerry_model::document::View;
+use skerry_model::engine::{Delta, Engine};
+use skerry_model::policy::Chooser;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::{DocumentKey, Epoch, Scn};
+use skerry_store::OrderedStore;
+
+use super::removal::epoch_up_to;
+use super::{WorkingDocument, storage_problem};
+use crate::shard::catalog::Collection;
+use crate::shard::read;
+
+/// Whether a document may be older than the cursor of an edge. A later epoch does not tell when its document was created.
+pub(super) fn may_predate(
+    rows: &dyn OrderedStore,
+    collection: &Collection,
+    key: &DocumentKey,
+    cursor: Scn,
+) -> Result<bool, read::Error> {
+    let Some(head) = read::head(rows, collection.id, key)? else { return Ok(false) };
+    Ok(head.epoch != Epoch::default() || epoch_up_to(rows, (collection, key, &head), cursor)?.is_some())
+}
+
+/// A change that creates a document which its edge has failed to see.
+pub(super) struct BlindSave {
+    /// The document after the same PUT or PATCH at the core. `None` if the change does not tell.
+    performed: Option<View>,
+}
+
+impl BlindSave {
+    /// `None` for any other change.
+    pub(super) fn of(
+        rows: &dyn OrderedStore,
+        (collection, engine): (&Collection, &dyn Engine),
+        working: &WorkingDocument,
+        (frame, delta): (&[u8], &Delta),
+    ) -> Result<Option<Self>, Problem> {
+        let Some(present) = working.view.as_ref().filter(|_| !engine.delta_is_everything()) else { return Ok(None) };
+        // Only the first change of a document builds on no other.
+        let is_creation = engine.version_of(None, std::slice::from_ref(delta)).is_some();
+        let Some(SelectedCreation { method, cursor }) =
+            is_creation.then(|| SelectedCreation::in_frame(frame)).flatten()
+        else {
+            return Ok(None);
+        };
+        if !may_predate(rows, collection, working.key(), cursor).map_err(|error| storage_problem(&error))? {
+            return Ok(None);
+        }
+        let mut alone = engine.empty();
+        alone.merge(delta)?;
+        let Some(created) = alone.view(Chooser::Lww)?.view else { return Ok(None) };
+        let template = collection.template.as_ref().map(View::object).transpose()?.unwrap_or_default();
+        let performed = match method.performed(created.object()?, &template, present.object()?) {
+            Some(Value::Object(fields)) => Some(View::of(&fields)?),
+            _ => None,
+        };
+        Ok(Some(Self { performed }))
+    }
+
+    /// The save is accepted only if its merge has the effect of the same request at the core.
+    pub(super) fn check(&self, merged: Option<&View>) -> Result<(), Problem> {
+        if self.performed.is_some() && self.performed.as_ref() == merged { Ok(()) } else { Err(Self::refusal()) }
+    }
+
+    pub(super) fn refusal() -> Problem {
+        let detail = "the document exists outside the selectors of this edge, and the save names no base to merge with";
+        Problem::new(ProblemKind::Refused, detail)
+    }
+}

@@ -191,3 +191,5 @@ pub(crate) const REPORT_PAUSE_MAX: Duration = Duration::from_secs(300);
 pub(crate) const REPORT_DELAY: Duration = Duration::from_millis(100);
 /// The least time between two rewrites of the files after erasures, in milliseconds.
 pub(crate) const SCRUB_PAUSE_MS: u64 = 60_000;
+/// The pause after which stranded work is offered again, if the core had no room for it.
+pub(crate) const OFFER_AGAIN_MS: u64 = 10 * 60 * 1_000;

@@ -105,6 +105,7 @@ mod base;
 mod change_log;
 mod conversion;
 mod decider;
+mod departed;
 mod derived;
 mod document;
 mod dry_run;
@@ -117,6 +118,7 @@ mod indexes;
 mod install;
 mod joint;
 mod kept;
+mod keystrokes;
 pub(crate) mod known;
 mod live;
 mod migration;
@@ -156,7 +158,7 @@ pub use install::{Installed, Welcomed};
 use kept::RunningTime;
 use known::{ClusterView, SharedClusterView};
 use live::LiveDocuments;
-use offers::Unoffered;
+use offers::OfferSearch;
 use outbox::{Outbox, PendingChange, PendingPhase};
 pub use progress::Progress;
 pub use push::PushOutcome;
@@ -390,7 +392,9 @@ pub struct Replica {
     stranded: u64,
     /// The document and the position of each stranded change.
     stranded_places: Arc<BTreeSet<(DocumentId, u64)>>,
-    unoffered: Unoffered,
+    offers: OfferSearch,
+    /// The documents outside the selectors whose histories are kept for their unsent changes.
+    departed: Arc<BTreeSet<DocumentId>>,
     /// Transactions of which the present step has stranded a member.
     broken: BTreeSet<Positions>,
     /// Set while a transaction is prepared. Operations that are reapplied for the view alone keep this incarnation, so that
@@ -601,7 +605,8 @@ impl Replica {
             kept_bytes_max: crate::limits::KEPT_BYTES_MAX,
             stranded: 0,
             stranded_places: Arc::default(),
-            unoffered: Unoffered::After(None),
+            offers: OfferSearch::FROM_START,
+            departed: Arc::default(),
             broken: BTreeSet::new(),
             view_incarnation: None,
             responses,
@@ -633,6 +638,7 @@ impl Replica {
         }
         self.outbox = Outbox::load(&self.table)?;
         self.load_stranded()?;
+        self.load_departed()?;
         let mut withheld = BTreeMap::new();
         self.table.for_each(keys::withheld::ROWS.all(), |key, value| {
             withheld.insert(keys::withheld::ROWS.decode_key(&key)?, keys::withheld::ROWS.decode(&value)?);
@@ -703,6 +709,7 @@ impl Replica {
         if !self.broken.is_empty() {
             self.keep_transactions_whole()?;
         }
+        self.forget_unneeded_departed();
         if std::mem::replace(&mut self.stored_tally, self.tally) != self.tally {
             self.table.put(keys::tally::ROWS.key(()), keys::tally::ROWS.encode(&self.tally));
         }

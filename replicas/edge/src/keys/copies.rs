@@ -24,7 +24,7 @@ impl CopyKind {
     pub(crate) fn of_row(key: &[u8]) -> Option<Self> {
         use super::RowKind as Row;
         match Row::from_repr(key[0]).expect("each row has a kind") {
-            Row::Document | Row::History | Row::Deltas | Row::LegacyHead | Row::LegacyProvisional => {
+            Row::Document | Row::History | Row::Deltas | Row::Departed | Row::LegacyHead | Row::LegacyProvisional => {
                 Some(Self::Document)
             }
             Row::IndexEntry => Some(Self::IndexEntry),

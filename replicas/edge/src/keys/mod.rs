@@ -9,6 +9,7 @@ pub(crate) mod change_log;
 pub(crate) mod copies;
 pub(crate) mod cursor;
 pub(crate) mod deltas;
+pub(crate) mod departed;
 pub(crate) mod document;
 pub(crate) mod erased;
 pub(crate) mod head;
@@ -78,6 +79,7 @@ enum RowKind {
     Tombstone = 0x37,
     Recreation = 0x38,
     Erased = 0x39,
+    Departed = 0x3a,
     LegacyWaiting = 0x40,
     LegacyAccepted = 0x41,
     Stranded = 0x42,

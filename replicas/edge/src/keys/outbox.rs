@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteArray;
 use skerry_channel::change::{Change, Original};
 use skerry_channel::checked::{SchemaDigest, with_digest};
+use skerry_channel::creation::{SelectedCreation, with_creation};
 use skerry_channel::push::sender::UnsentChange;
 use skerry_channel::refused::{Ticket, with_ticket};
 use skerry_channel::reissue::{originals, with_originals};
@@ -187,7 +188,8 @@ impl OutboxEntry {
     }
 
     pub(crate) fn with_change(self, change: &Change) -> Result<Self, Error> {
-        let change = change.encode().and_then(|frame| with_digest(frame, SchemaDigest::in_frame(&self.change)));
+        let change = change.encode().and_then(|frame| with_creation(frame, SelectedCreation::in_frame(&self.change)));
+        let change = change.and_then(|frame| with_digest(frame, SchemaDigest::in_frame(&self.change)));
         let change = change.and_then(|frame| with_originals(frame, &originals(&self.change)));
         let change = change.and_then(|frame| with_ticket(frame, Ticket::in_frame(&self.change)));
         let change = change.map_err(|error| change::ROWS.error(error.to_string()))?;

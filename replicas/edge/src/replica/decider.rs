@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use skerry_channel::envelope::ANSWERS_PROTOCOL;
 use skerry_channel::message::Collection;
+use skerry_channel::message::TREE_PROTOCOL;
 use skerry_model::DocumentKey;
 use skerry_model::engine::Basis;
 use skerry_model::policy::{Chooser, EngineKind, Policy, Resolver};
@@ -25,12 +27,13 @@ impl Decider {
         }
     }
 
-    /// The basis of a write. `is_decided` says whether its writer saw the decision of a resolver.
-    pub(super) fn basis<'a>(&'a self, key: &'a DocumentKey, is_decided: bool) -> Basis<'a> {
-        match self {
+    /// The basis of a write for a core that speaks this `protocol`. `is_decided` says whether the writer saw the decision of a resolver.
+    pub(super) fn basis<'a>(&'a self, key: &'a DocumentKey, is_decided: bool, protocol: Option<u16>) -> Basis<'a> {
+        let basis = match self {
             Self::Missing(_) => Basis::without_resolver(is_decided),
             Self::BuiltIn(_) | Self::Resolver(_) => Basis::new(self.chooser(key), is_decided),
-        }
+        };
+        basis.with_legacy_core(protocol < Some(TREE_PROTOCOL)).comparing_answers(protocol >= Some(ANSWERS_PROTOCOL))
     }
 }
 

@@ -195,7 +195,7 @@ impl Replica {
             Err(_) if entry.replayed => Ok(PendingMerge::Refused),
             // The change builds on the creation that has lost.
             Err(_) if !may_reapply => Ok(PendingMerge::Refused),
-            Err(_) if entry.ties.transaction.is_some() => Ok(PendingMerge::Refused),
+            Err(_) if entry.ties.transaction.is_some() || self.departed.contains(place) => Ok(PendingMerge::Refused),
             Err(error) => {
                 tracing::warn!(
                     collection = place.collection.get(), key = %place.key, position = pending.slot.position, %error,

@@ -47,6 +47,7 @@ impl Replica {
             outbox: self.outbox.copy_for(&places),
             live: self.live.copy_for(&places),
             withheld: self.withheld.clone(),
+            departed: Arc::clone(&self.departed),
             stranded_places: Arc::clone(&self.stranded_places),
             components: self.components.clone(),
             leaving: None,

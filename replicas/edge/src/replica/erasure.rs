@@ -1,8 +1,8 @@
 //! Removes the content of erased documents. The edge hears of an erasure from the feed, from a refusal, or by asking about the
 //! documents of which it has only other [copies](crate::keys::copies).
 //!
-//! A stranded change becomes a notice without content. An unsent one is a link in a hash chain, so it stays until the core has
-//! refused it. Then the kept changes are deleted, and the database scrubs its files.
+//! A stranded change becomes a notice without content, and a kept one is deleted. An unsent one is a link in a hash chain, so it
+//! stays until the core has answered it. Then the database scrubs its files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,6 +29,8 @@ pub(super) struct ScrubSchedule {
     earliest_ms: u64,
     /// Whether kept changes may have erased content. They are deleted without a pause.
     has_changes: bool,
+    /// Whether erased documents had unsent changes, which are kept if the core accepts them.
+    had_unsent: bool,
     /// Whether a document may have left the subscription while kept changes or responses have its content.
     pub(super) has_dropped: bool,
     /// Whether kept changes or responses may have content of a deleted collection.
@@ -37,8 +39,14 @@ pub(super) struct ScrubSchedule {
 
 impl ScrubSchedule {
     /// The last run may have left one undone.
-    pub(super) const AT_START: Self =
-        Self { is_wanted: true, earliest_ms: 0, has_changes: true, has_dropped: true, has_deleted: true };
+    pub(super) const AT_START: Self = Self {
+        is_wanted: true,
+        earliest_ms: 0,
+        has_changes: true,
+        had_unsent: false,
+        has_dropped: true,
+        has_deleted: true,
+    };
 }
 
 impl StoredDocument {
@@ -57,7 +65,10 @@ impl Replica {
         for kind in CopyKind::ALL {
             match kind {
                 // The version of the erasure replaces the rows.
-                CopyKind::Document | CopyKind::IndexEntry => self.live.forget(place),
+                CopyKind::Document | CopyKind::IndexEntry => {
+                    self.live.forget(place);
+                    self.forget_departed(place);
+                }
                 CopyKind::Change => self.scrub.has_changes = true,
                 CopyKind::Stranded => self.make_notices(place)?,
                 CopyKind::Response => {
@@ -188,7 +199,7 @@ impl Replica {
     pub(super) fn scrub_if_due(&mut self) -> Result<bool, Error> {
         let now_ms = self.clock.counted_ms();
         let must_pause = now_ms < self.scrub.earliest_ms;
-        if !self.scrub.is_wanted || (must_pause && !self.scrub.has_changes) {
+        if !self.scrub.is_wanted || (must_pause && !self.scrub.has_changes && !self.scrub.had_unsent) {
             return Ok(false);
         }
         let mut places = BTreeSet::new();
@@ -197,16 +208,19 @@ impl Replica {
             Ok::<_, Error>(())
         })?;
         self.scrub.is_wanted = !places.is_empty();
-        if places.is_empty() || places.iter().any(|place| self.outbox.last_of(place).is_some()) {
+        if places.is_empty() {
             return Ok(false);
         }
-        if std::mem::take(&mut self.scrub.has_changes) {
+        let has_unsent = places.iter().any(|place| self.outbox.last_of(place).is_some());
+        let are_answered = std::mem::replace(&mut self.scrub.had_unsent, has_unsent) && !has_unsent;
+        // This cannot wait for the answers: after a move, the kept changes have the collection ids of another cluster.
+        if std::mem::take(&mut self.scrub.has_changes) || are_answered {
             self.delete_kept_of(&places)?;
         }
         if self.table.staged_bytes() > 0 {
             return Ok(true);
         }
-        if !must_pause {
+        if !must_pause && !has_unsent {
             self.scrub.earliest_ms = now_ms + limits::SCRUB_PAUSE_MS;
             if self.table.database().scrub()? {
                 places.iter().for_each(|place| self.table.delete(erased::ROWS.key(place)));

@@ -533,6 +533,7 @@ impl Replica {
 
     /// Removes the accepted changes of a document from the pending ones, and keeps their operations for a while.
     pub(super) fn keep_accepted(&mut self, place: &DocumentId) -> Result<(), Error> {
+        self.retain_accepted(place)?;
         for pending in self.outbox.of(place).into_iter().filter(|pending| pending.phase == PendingPhase::Accepted) {
             self.keep(place, pending.slot)?;
         }
@@ -783,6 +784,7 @@ impl Replica {
     fn install_document(&mut self, evaluated: EvaluatedDocument) -> Result<(), Error> {
         let EvaluatedDocument { place, collection, head, mut stored, content, withheld } = evaluated;
         self.withhold(&place, withheld);
+        self.forget_departed(&place);
         // Unsent changes to a document that the core has never sent are of the first epoch.
         let begins_epoch = stored.head.as_ref().map_or(Epoch::default(), |before| before.epoch) != head.epoch;
         if begins_epoch && head.epoch == Epoch::ERASED {
@@ -886,6 +888,7 @@ impl Replica {
                 return Ok(());
             }
             self.note_guessed_view(place);
+            self.retain_history(place, &stored)?;
         }
         self.save_bases_of_splices(place)?;
         self.forget_published(place, &mut stored);

@@ -3,6 +3,7 @@
 //!
 //! Work that the core may have is not offered: it would count twice. Nor is a settlement, whose conflict only this edge knew.
 
+use skerry_channel::creation::SelectedCreation;
 use skerry_channel::envelope;
 use skerry_channel::limits::{OFFERED_BYTES_MAX, OFFERS_MAX, REFUSAL_CHARS_MAX, REPORTED_TICKETS_MAX};
 use skerry_channel::message::Refusal;
@@ -19,12 +20,25 @@ use crate::keys::offer::{Offer, ROWS};
 use crate::keys::outbox::{Operation, OutboxEntry};
 use crate::keys::stranded::{self, Stranded};
 use crate::keys::transaction::Positions;
+use crate::limits::OFFER_AGAIN_MS;
 
-/// Where the search for work to offer continues.
+/// The search for work to offer.
 #[derive(Clone, Copy)]
-pub(super) enum Unoffered {
+pub(super) struct OfferSearch {
+    next: Unoffered,
+    /// When to offer again the work that the core has declined, by [`Clock::counted_ms`](skerry_model::env::Clock::counted_ms). Other
+    /// edges of the same writer may have made room by then.
+    retry_ms: Option<u64>,
+}
+
+#[derive(Clone, Copy)]
+enum Unoffered {
     After(Option<StrandedId>),
     Nothing,
+}
+
+impl OfferSearch {
+    pub(super) const FROM_START: Self = Self { next: Unoffered::After(None), retry_ms: None };
 }
 
 #[doc(hidden)]
@@ -35,14 +49,18 @@ impl Replica {
     /// # Errors
     /// [`Error`].
     pub fn next_offers(&mut self, bytes: usize) -> Result<Option<WorkReport>, Error> {
-        let (Some(cluster), Unoffered::After(mut after), 1..) = (self.listing_cluster(), self.unoffered, self.stranded)
+        if self.offers.retry_ms.is_some_and(|retry_ms| self.clock.counted_ms() >= retry_ms) {
+            self.offer_again();
+        }
+        let (Some(cluster), Unoffered::After(mut after), 1..) =
+            (self.listing_cluster(), self.offers.next, self.stranded)
         else {
             return Ok(None);
         };
         let (mut report, mut total) = (WorkReport::default(), 0);
         for _ in 0..OFFERS_MAX {
             let Some(id) = self.stranded(after, 1)?.pop().map(|next| next.id) else {
-                self.unoffered = Unoffered::Nothing;
+                self.offers.next = Unoffered::Nothing;
                 return Ok(Some(report));
             };
             let (positions, members) = self.stranded_with(id).map_err(fatal)?;
@@ -56,7 +74,7 @@ impl Replica {
             }
             after = Some(id);
         }
-        self.unoffered = Unoffered::After(after);
+        self.offers.next = Unoffered::After(after);
         Ok(Some(report))
     }
 
@@ -88,6 +106,10 @@ impl Replica {
         {
             let Some(Offer { stranded, .. }) = stored_value(&self.table, &ROWS, ticket.id())? else { continue };
             self.table.delete(ROWS.key(ticket.id()));
+            // The entry has made room for work that the core has declined.
+            if *fate != WorkFate::Absent && self.offers.retry_ms.is_some() {
+                self.offer_again();
+            }
             let Some(positions) = stranded else { continue };
             // The next offer must tell a restored core that it may have applied the work already.
             if *fate == WorkFate::Absent && ticket.timeline != self.identity.home.map(|home| home.timeline) {
@@ -106,7 +128,10 @@ impl Replica {
                 }
                 // The offer was lost, or the core was restored.
                 _ if at >= report.offers.len() => self.offer_again(),
-                _ => tracing::warn!(position = positions.first, "the core does not list stranded work: it stays here"),
+                _ => {
+                    tracing::warn!(position = positions.first, "the core does not list stranded work: it stays here");
+                    self.offers.retry_ms.get_or_insert(self.clock.counted_ms() + OFFER_AGAIN_MS);
+                }
             }
         }
         Ok(())
@@ -115,7 +140,7 @@ impl Replica {
 
 impl Replica {
     pub(super) const fn offer_again(&mut self) {
-        self.unoffered = Unoffered::After(None);
+        self.offers = OfferSearch::FROM_START;
     }
 
     /// The ticket of stranded work. A retry that was refused again keeps the ticket of the first refusal. `None` if the work is
@@ -130,6 +155,13 @@ impl Replica {
             (None, _) => return Ok(None),
         };
         Ok(Some(stored_value(&self.table, &ROWS, ticket.id())?.map_or(ticket, |offer| offer.ticket)))
+    }
+
+    /// Whether only this edge knows of stranded work that it may offer.
+    pub(super) fn is_unoffered(&self, work: &StrandedRow) -> Result<bool, Error> {
+        let ticket = self.ticket(std::slice::from_ref(work))?;
+        let is_first_refusal = Ticket::in_frame(&work.1.entry.change).is_none();
+        Ok(is_first_refusal && ticket.is_some_and(|ticket| ticket.home.is_none()))
     }
 
     /// Writes the tickets of offered work into its changes. A move renames the changes, and the work would be offered again.
@@ -220,7 +252,8 @@ fn refused_write(at: Address, entry: &OutboxEntry) -> Option<RefusedWrite> {
         Operation::Operate { operation, texts } => (whole, Edit::Operation(operation, texts)),
         Operation::Settle { .. } | Operation::Nothing => return None,
     };
-    Some(RefusedWrite { at, base: base.unwrap_or(Base::None), edit, is_create_only: entry.create_only })
+    let cursor = SelectedCreation::in_frame(&entry.change).map(|creation| creation.cursor).filter(|_| base.is_none());
+    Some(RefusedWrite { at, base: base.unwrap_or(Base::None), edit, is_create_only: entry.create_only, cursor })
 }
 
 fn fatal(error: RequestError) -> Error {

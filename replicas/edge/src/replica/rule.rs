@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use skerry_channel::authority::Signature;
 use skerry_channel::envelope::Rules;
+use skerry_channel::message::Collection;
 use skerry_model::document::View;
 use skerry_model::policy::Resolver;
 use skerry_model::problem::ProblemKind;
 use skerry_model::rule::RuleCheck;
-use skerry_model::{CatalogVersion, CollectionName, DocumentKey};
+use skerry_model::{CatalogVersion, DocumentKey};
 
 use super::{Answer, Replica};
 use crate::keys::catalog::RULES;
@@ -31,7 +32,7 @@ impl Replica {
 
     pub(super) fn judge(
         &self,
-        (collection, key): (&CollectionName, &DocumentKey),
+        (collection, key): (&Collection, &DocumentKey),
         before: Option<&View>,
         after: Option<&View>,
     ) -> Answer<()> {
@@ -39,17 +40,18 @@ impl Replica {
     }
 
     /// `None` if the collection has no rule.
-    pub(super) fn write_rule(&self, collection: &CollectionName) -> Option<KnownRule> {
-        let (rules, rule) = self.known.rules.as_ref().zip(self.known.rule(collection))?;
+    pub(super) fn write_rule(&self, collection: &Collection) -> Option<KnownRule> {
+        let (rules, rule) = self.known.rules.as_ref().zip(self.known.rule(&collection.name))?;
         let component = || self.stored_component(&rule.digest).ok().flatten();
         let plugin = self.resolvers.under(&rule.profile).resolver(rule.digest, &component).ok();
-        Some(KnownRule { rules: Arc::clone(rules), plugin })
+        Some(KnownRule { rules: Arc::clone(rules), plugin, template: collection.template.clone() })
     }
 }
 
 pub(super) struct KnownRule {
     rules: Arc<Rules>,
     plugin: Option<Arc<dyn Resolver>>,
+    template: Option<View>,
 }
 
 impl KnownRule {
@@ -58,7 +60,9 @@ impl KnownRule {
         let rule = self.plugin.as_ref()?.rule()?;
         let writer = self.rules.writer.as_str();
         let roles = Signature::decode(&self.rules.writer).map(|signature| signature.roles()).unwrap_or_default();
-        match (RuleCheck { rule, key: key.as_str(), writer, roles }).check(before, after) {
+        match (RuleCheck { rule, key: key.as_str(), writer, roles, template: self.template.as_ref() })
+            .check(before, after)
+        {
             Err(problem) if problem.kind == ProblemKind::Unavailable => None,
             verdict => Some(verdict),
         }

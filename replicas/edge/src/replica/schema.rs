@@ -33,7 +33,7 @@ impl Replica {
         {
             digest = Some(SchemaDigest::of(text));
         }
-        self.judge((&collection.name, key), before.as_ref(), after.as_ref())?;
+        self.judge((collection, key), before.as_ref(), after.as_ref())?;
         marked(frame, digest)
     }
 }

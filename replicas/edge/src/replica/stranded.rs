@@ -9,6 +9,7 @@ use std::sync::Arc;
 use skerry_channel::message::{Collection, Refusal};
 use skerry_channel::push::joint::TRANSACTION_REFUSED;
 use skerry_channel::push::verdicts::CHECK_BEFORE_RETRY;
+use skerry_model::compat::reason::without_reason;
 use skerry_model::problem::{ERASED, Problem, ProblemKind};
 use skerry_model::{CollectionName, DocumentKey, ShardId};
 use skerry_store::{Direction, Limit};
@@ -29,6 +30,8 @@ pub(super) const RESTORED: &str = "restored";
 
 /// In the core's refusal of a follow-up, these words stand before the hash or the number of the change that it lacks.
 const BUILDS_ON: &str = "builds on ";
+/// In the reason of a follow-up, these words stand before the reason of the change that was refused first.
+const FIRST_REASON: &str = "; the first refusal was: ";
 
 /// The reason for a change whose verdict nobody knows.
 pub(super) fn in_doubt() -> Refusal {
@@ -173,7 +176,7 @@ impl Replica {
     }
 
     /// The stranded changes to a document before a slot, the latest first.
-    fn stranded_before(&self, place: &DocumentId, slot: OutboxSlot) -> impl Iterator<Item = OutboxSlot> {
+    pub(super) fn stranded_before(&self, place: &DocumentId, slot: OutboxSlot) -> impl Iterator<Item = OutboxSlot> {
         let earlier = self.stranded_places.range((place.clone(), 0)..(place.clone(), slot.position));
         earlier.rev().map(move |(_, position)| OutboxSlot { position: *position, ..slot })
     }
@@ -287,9 +290,11 @@ impl Replica {
             reason = refusal(kind.name(), &detail);
         }
         if let Some((cause, _)) = reason.detail.split_once(BUILDS_ON)
-            && let Some(earlier) = self.stranded_before(&place, slot).next()
+            && let Some(earlier) = self.stranded_before(&place, slot).next().map(StrandedId::from)
+            && let Some(Stranded { refusal: Refusal { detail, .. }, .. }) = self.stranded_row(earlier)?
         {
-            reason.detail = format!("{cause}{BUILDS_ON}the stranded change {}", StrandedId::from(earlier));
+            let first = without_reason(detail.split_once(FIRST_REASON).map_or(&*detail, |(_, first)| first).to_owned());
+            reason.detail = format!("{cause}{BUILDS_ON}the stranded change {earlier}{FIRST_REASON}{first}");
         }
         if reason.kind != TRANSACTION_REFUSED {
             tracing::warn!(
@@ -308,6 +313,7 @@ impl Replica {
             .transpose()?
             .is_some_and(|last| last.operation == Operation::Delete);
         let stranded = Stranded { entry, refusal: reason, collection, in_core: None, is_unlisted: false, is_deleted };
+        let stranded = self.join_keystrokes(&place, (slot, stranded))?;
         Arc::make_mut(&mut self.stranded_places).insert((place.clone(), slot.position));
         self.table.put(keys::stranded::ROWS.key(slot), keys::stranded::ROWS.encode(&stranded));
         self.stranded += 1;

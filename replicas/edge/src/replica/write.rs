@@ -8,6 +8,7 @@ use serde_bytes::ByteArray;
 use serde_json::{Map, Value};
 use skerry_api::attachments::FileId;
 use skerry_channel::change::{self, Change};
+use skerry_channel::creation::{SelectedCreation, with_creation};
 use skerry_channel::message::Collection;
 use skerry_model::attachment::Attachment;
 use skerry_model::document::View;
@@ -26,6 +27,7 @@ use skerry_model::{Epoch, ShardId};
 
 use super::attachments::added_files;
 use super::base::PastVersion;
+use super::departed::with_departure;
 use super::document::{EvaluatedView, object};
 use super::known::policy_text;
 use super::read::document_not_found;
@@ -121,16 +123,18 @@ impl Replica {
         let shown = stored.shown();
         let etag = shown.as_ref().and_then(|shown| shown.etag(&self.known));
         let to_settle = shown.as_ref().filter(|_| matches!(request.write, Write::Settle(_)));
-        request
-            .conditions
-            .check(to_settle.and_then(|shown| shown.etag_to_settle(&self.known)).as_ref().or(etag.as_ref()))?;
+        let may_have_left = shown.is_none() && self.is_selected_by_content(&target.place);
+        let with_reason = |problem| if may_have_left { with_departure(problem) } else { problem };
+        let tag_to_settle = to_settle.and_then(|shown| shown.etag_to_settle(&self.known));
+        request.conditions.check(tag_to_settle.as_ref().or(etag.as_ref())).map_err(with_reason)?;
         if request.write == Write::Delete && etag.is_none() {
             return Err(document_not_found(at).into());
         }
         let is_new = shown.is_none() && self.outbox.last_of(&target.place).is_none();
         let scratch = if is_new { target.engine.empty() } else { self.scratch(&target.place, target.engine.as_ref())? };
         let past = request.base.as_ref().filter(|base| Some(*base) != etag.as_ref());
-        let base = past.map(|past| self.past_version(&target, scratch.as_ref(), past)).transpose()?;
+        let base =
+            past.map(|past| self.past_version(&target, scratch.as_ref(), past)).transpose().map_err(with_reason)?;
         let (seen, is_decided) = match (&base, &shown) {
             (Some(base), _) => (base.view.as_ref(), base.is_decided),
             (None, Some(shown)) => (shown.view.as_ref(), shown.plugin.is_some() && shown.fallback.is_none()),
@@ -138,19 +142,17 @@ impl Replica {
         };
         let decider = self.decider(&target.collection);
         let decided_by = shown.as_ref().filter(|_| base.is_none()).and_then(|shown| shown.plugin);
-        let basis =
-            decider.basis(&at.key, is_decided).with_legacy_core(self.identity.has_legacy_core()).decided_by(decided_by);
+        let basis = decider.basis(&at.key, is_decided, self.identity.protocol).decided_by(decided_by);
         self.skip_used_numbers(target.shard, &target.place, scratch.as_ref());
         let version = base.as_ref().map(|base| &base.version);
         let evaluated = self.evaluate(&target, (scratch, is_new), &request.write, version, seen, basis);
         let evaluated = evaluated.map_err(|problem| self.with_advice_to_sync(&target.place, problem))?;
-        self.prepare_change(
-            target,
-            stored,
-            shown.as_ref(),
-            evaluated,
-            request.conditions.if_none_match == Some(Match::Any),
-        )
+        let create_only = request.conditions.if_none_match == Some(Match::Any);
+        let creation = match may_have_left && !create_only {
+            true => self.selected_creation(&target.collection, target.shard, &request.write)?,
+            false => None,
+        };
+        self.prepare_change(target, stored, shown.as_ref(), evaluated, FrameMarks { create_only, creation })
     }
 
     /// Only the core can replace a long history. So a history that unsent changes have filled needs a sync.
@@ -269,7 +271,7 @@ impl Replica {
         stored: StoredDocument,
         shown: Option<&Shown>,
         evaluated: EvaluatedWrite,
-        create_only: bool,
+        marks: FrameMarks,
     ) -> Result<PreparedWrite, RequestError> {
         let was_visible = shown.is_some_and(|shown| shown.view.is_some());
         let EvaluatedWrite { document, delta, operation, seen, time_ms, branch } = evaluated;
@@ -282,7 +284,7 @@ impl Replica {
         let is_committed = shown.is_some_and(|shown| shown.state == VersionState::Committed);
         let epoch = self.past_epoch(&target.place)?.filter(|_| !is_committed).unwrap_or(present);
         let (DocumentId { collection, key }, sequence) = (target.place.clone(), self.next_sequence(target.shard));
-        let change = frame(&Change { sequence, collection, key, epoch, time_ms, delta, original: None }, create_only)?;
+        let change = frame(&Change { sequence, collection, key, epoch, time_ms, delta, original: None }, marks)?;
         let outcome = match &document {
             WrittenDocument::Merged(document) => {
                 self.outcome(&target.collection, &target.place.key, document.as_ref())?
@@ -313,7 +315,7 @@ impl Replica {
         let entry = OutboxEntry {
             seen,
             recreates,
-            create_only,
+            create_only: marks.create_only,
             ..OutboxEntry::new(self.identity.incarnation, change, operation)
         };
         let version = document.version();
@@ -433,9 +435,16 @@ impl Replica {
     }
 }
 
-pub(super) fn frame(change: &Change, create_only: bool) -> Answer<bytes::Bytes> {
+/// What a frame says about a write that saw no document.
+#[derive(Clone, Copy)]
+pub(super) struct FrameMarks {
+    pub(super) create_only: bool,
+    pub(super) creation: Option<SelectedCreation>,
+}
+
+pub(super) fn frame(change: &Change, FrameMarks { create_only, creation }: FrameMarks) -> Answer<bytes::Bytes> {
     let frame = if create_only { change.encode_create_only() } else { change.encode() };
-    frame.map_err(|error| match error {
+    frame.and_then(|frame| with_creation(frame, creation)).map_err(|error| match error {
         change::Error::TooLarge { .. } => Problem::new(ProblemKind::TooLarge, error.to_string()),
         change::Error::Decode(_) => Problem::new(ProblemKind::Internal, error.to_string()),
     })

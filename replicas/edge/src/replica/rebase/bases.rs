@@ -37,7 +37,7 @@ impl Replica {
         if !stored.iter().any(|(_, entry)| lacks_base(entry, Loss::Refusal)) {
             return Ok(());
         }
-        let Ok((Some(_), published)) = self.published(place, engine.as_ref()) else { return Ok(()) };
+        let Ok((_, published)) = self.published(place, engine.as_ref()) else { return Ok(()) };
         let mut changes = stored.clone();
         self.save_bases(&collection, &place.key, published, Loss::Refusal, &mut changes)?;
         self.put_changed(place, &changes, &stored);

@@ -3,12 +3,16 @@
 //! The outbox keeps the original operation and its base, so that each further detour starts from what the writer did.
 
 use serde_json::{Map, Value};
+use skerry_channel::creation::SelectedCreation;
 use skerry_channel::message::Collection;
 use skerry_model::DocumentKey;
 use skerry_model::document::{self, View};
-use skerry_model::engine::json::{spliced, splices_between, texts};
-use skerry_model::engine::rebase::{LateWrite, Mode, Present, named_fields, rebase, with_named_fields};
+use skerry_model::engine::json::{JsonDocument, spliced, splices_between, texts};
+use skerry_model::engine::rebase::{
+    LateWrite, Mode, Present, named_fields, rebase, with_added_fields, with_named_fields,
+};
 use skerry_model::engine::{Basis, Delta, Engine, MergeDocument, Write, WriteContext};
+use skerry_model::policy::Chooser;
 use skerry_model::problem::{Problem, ProblemKind};
 
 use crate::keys::outbox::{Operation, OutboxEntry};
@@ -51,8 +55,11 @@ pub(super) struct PresentVersion<'a> {
     decider: Decider,
     rule: Option<KnownRule>,
     pub(super) view: Option<View>,
+    /// Whether the writer may have seen changes that the core has refused or lost.
+    pub(super) lacks_base: bool,
     is_decided: bool,
     has_legacy_core: bool,
+    protocol: Option<u16>,
     now_ms: i64,
 }
 
@@ -72,10 +79,12 @@ impl Replica {
             text: &collection.text,
             engine,
             decider: self.decider(collection),
-            rule: self.write_rule(&collection.name),
+            rule: self.write_rule(collection),
             view,
+            lacks_base: false,
             is_decided,
             has_legacy_core: self.identity.has_legacy_core(),
+            protocol: self.identity.protocol,
             now_ms: self.now_ms(),
         }
     }
@@ -90,7 +99,7 @@ impl PresentVersion<'_> {
         mode: Mode,
         context: &WriteContext<'_>,
     ) -> Answer<Reapplied> {
-        let basis = self.decider.basis(self.key, self.is_decided).with_legacy_core(self.has_legacy_core);
+        let basis = self.decider.basis(self.key, self.is_decided, self.protocol);
         let content = object(self.view.as_ref())?;
         let intent = self.intent(entry, content.as_ref(), mode)?;
         let Some((Intent { write, seen }, json)) = intent.zip(document.as_json()) else {
@@ -120,12 +129,18 @@ impl PresentVersion<'_> {
                 delta => return kept(delta?),
             }
         }
+        // No value can be later than the write if the document is as its writer saw it.
+        let is_contested = |json: &JsonDocument| content.as_ref() != Some(&seen) || json.has_listed_losers();
         let present = Present {
             content: content.as_ref(),
             deleted: None,
-            history: Some(&*json).filter(|_| mode == Mode::Automatic && self.may_lose(&late)),
+            history: Some(&*json).filter(|_| mode == Mode::Automatic && is_contested(json) && self.may_lose(&late)),
             engine: self.engine,
-            chooser: self.decider.chooser(self.key),
+            chooser: match write {
+                // A resolver would merge whole texts, and so bring the words of those changes into the document.
+                Write::Operation(_) if self.lacks_base => Chooser::Lww,
+                _ => self.decider.chooser(self.key),
+            },
             text: self.text,
         };
         let Some(rebased) = rebase(&late, &present, mode)? else { return kept(None) };
@@ -188,15 +203,39 @@ impl PresentVersion<'_> {
         context: &WriteContext<'_>,
         basis: Basis<'_>,
     ) -> Answer<Reapplied> {
-        let operation = match &entry.operation {
-            Operation::Settle { settlement, .. } if mode == Mode::Retry => {
+        let operation = match (&entry.operation, &self.view) {
+            (Operation::Settle { settlement, .. }, _) if mode == Mode::Retry => {
                 Operation::Settle { settlement: settlement.clone(), candidates: None }
             }
-            other => other.clone(),
+            (Operation::Put { document, seen: None }, Some(present)) if may_be_stale(entry) => {
+                adding(&Write::Put(document.object()?), present)?
+            }
+            (Operation::Patch { patch, seen: None }, Some(present)) if may_be_stale(entry) => {
+                adding(&Write::Patch(document::parse(patch)?.into()), present)?
+            }
+            (other, _) => other.clone(),
         };
         let delta = apply_operation(document, &operation, None, self.view.as_ref(), context, basis)?;
         Ok(Reapplied { seen: whole_seen(&operation, self.view.as_ref(), basis), operation, delta })
     }
+}
+
+/// Whether a write that saw no document may be the save of one that had left the selectors.
+fn may_be_stale(entry: &OutboxEntry) -> bool {
+    SelectedCreation::in_frame(&entry.change).is_some()
+}
+
+/// Without a base, nobody knows which of two values is the newer one. So such a save may only add fields.
+fn adding(saved: &Write, present: &View) -> Answer<Operation> {
+    let added = with_added_fields(saved, &present.object()?).map_err(|others| {
+        let detail = format!(
+            "the document was outside the selectors of this edge, and has other values at {}: read it, and write the fields that are \
+             still wanted",
+            others.join(", ")
+        );
+        Problem::new(ProblemKind::Refused, detail)
+    })?;
+    Ok(Operation::Put { document: View::of(&added)?, seen: Some(present.clone()) })
 }
 
 /// Applies an operation to the version `context.base`, which readers see as `shown`. `spliced` has the text fields of the
@@ -253,7 +292,7 @@ pub(super) fn apply_operation(
 }
 
 /// The splices that turn `seen` into `wanted`, if the two differ only in their texts.
-fn as_splices(seen: &Fields, wanted: &Fields, text: &[String]) -> Option<Value> {
+pub(in crate::replica) fn as_splices(seen: &Fields, wanted: &Fields, text: &[String]) -> Option<Value> {
     splices_between(seen, wanted, text).filter(|splices| spliced(splices, text, seen).is_ok_and(|it| it == *wanted))
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use skerry_channel::change::Change;
+use skerry_channel::creation::SelectedCreation;
 use skerry_channel::message::{Collection, Refusal};
 use skerry_channel::reissue::with_originals;
 use skerry_model::Epoch;
@@ -18,7 +19,7 @@ use crate::keys::DocumentId;
 use crate::keys::outbox::{Operation, OutboxEntry};
 use crate::replica::document::EvaluatedView;
 use crate::replica::stranded::{COLLECTION_GONE, follows_lost_creation, refusal};
-use crate::replica::write::frame;
+use crate::replica::write::{FrameMarks, frame};
 use crate::replica::{Answer, Error, Replica, schema};
 
 /// How a change is written again. If one of the first two turns out to be impossible, the third is used.
@@ -102,16 +103,21 @@ impl Replica {
             ReapplyOn::Present => (None, Mode::Retry, self.now_ms(), None),
             ReapplyOn::Seen(earlier) => (Some(earlier), Mode::Automatic, local.change.time_ms, Some(local.original())),
         };
-        let document = match earlier.as_ref().and_then(|earlier| earlier.document.as_ref()) {
-            Some(document) => document.scratch(),
-            None => self.scratch(place, engine.as_ref())?,
+        let departed = if mode == Mode::Automatic { self.departed_document(place, engine.as_ref())? } else { None };
+        let (departed_epoch, departed) = departed.unzip();
+        let document = match (earlier.as_ref().and_then(|earlier| earlier.document.as_ref()), departed) {
+            (Some(document), _) => document.scratch(),
+            (None, Some(departed)) => departed,
+            (None, None) => self.scratch(place, engine.as_ref())?,
         };
         let (entry, head) = (local.entry, self.head(place)?);
-        let present = self.present(collection, &place.key, engine.as_ref(), document.as_ref());
-        let epoch = head.as_ref().map_or(Epoch::default(), |head| head.epoch);
+        let mut present = self.present(collection, &place.key, engine.as_ref(), document.as_ref());
+        let epoch = head.as_ref().map(|head| head.epoch).or(departed_epoch).unwrap_or_default();
         if epoch == Epoch::ERASED {
             return Ok(ReapplyResult::Stranded(Refusal::erased()));
         }
+        // Within one epoch, only such changes are missing from the history.
+        present.lacks_base = epoch == local.change.epoch || self.stranded_before(place, local.slot).next().is_some();
         let stub = if entry.recreates { self.recreated_after(place)? } else { None };
         let mut target = RebaseTarget { collection, document, epoch, exists: present.view.is_some(), stub };
         // The core may have the document, and then this would be a second creation.
@@ -128,9 +134,14 @@ impl Replica {
             earlier.map_or(Ok(Repeated::Impossible), |earlier| self.repeat(&mut target, local, &context, earlier));
         // A change that is repeated on the version that its writer saw does not know of a later delete.
         let is_by_content = matches!(repeated, Ok(Repeated::Impossible));
-        let is_edit = matches!(entry.operation, Operation::Patch { seen: Some(_), .. });
-        if is_by_content && is_edit && mode == Mode::Automatic && head.is_none() && !target.exists {
-            let detail = "the core does not have the document, and the patch alone would create only a part of it: retry \
+        // Its base would create the document. That content is there twice once a link or another edge brings the document back.
+        let needs_document = match entry.operation {
+            Operation::Patch { seen: Some(_), .. } => mode == Mode::Automatic,
+            Operation::Operate { texts: Some(_), .. } => true,
+            _ => false,
+        };
+        if is_by_content && needs_document && head.is_none() && !target.exists {
+            let detail = "the core does not have the document, and the edit alone would create only a part of it: retry \
                           when the document is back";
             return Ok(ReapplyResult::Stranded(refusal(ProblemKind::DocumentNotFound.name(), detail)));
         }
@@ -144,7 +155,8 @@ impl Replica {
             let Some(delta) = delta else { return Ok(ReapplyResult::Moot) };
             let (create_only, retry_of) = (entry.create_only, entry.retry_of.clone());
             let change = Change { sequence, epoch, time_ms, delta, original, ..local.change.clone() };
-            let frame = with_originals(frame(&change, create_only)?, &local.originals()).map_err(schema::too_large)?;
+            let frame =
+                with_originals(frame(&change, self.marks_of(entry))?, &local.originals()).map_err(schema::too_large)?;
             // A retry is a new write. Any other reapplied change is a merge, which only the core judges.
             let frame = match change.original {
                 Some(_) => schema::marked_like(frame, &entry.change)?,
@@ -163,6 +175,15 @@ impl Replica {
         Ok(result.unwrap_or_else(|problem| ReapplyResult::Stranded(refusal(problem.kind.name(), &problem.detail))))
     }
 
+    /// The cursor of a cluster that the edge has left says nothing about the order in this one.
+    fn marks_of(&self, entry: &OutboxEntry) -> FrameMarks {
+        let mut creation = SelectedCreation::in_frame(&entry.change);
+        for creation in creation.iter_mut().filter(|_| self.identity.former_cluster(&entry.incarnation).is_some()) {
+            creation.cursor = SelectedCreation::UNKNOWN_CURSOR;
+        }
+        FrameMarks { create_only: entry.create_only, creation }
+    }
+
     /// Carries out the strategy for a change. `Impossible` leaves the merge by content to the caller.
     fn repeat(
         &self,
@@ -176,9 +197,8 @@ impl Replica {
             Strategy::AtBase(base, seen) => {
                 let (decider, context) =
                     (self.decider(target.collection), WriteContext { base: Some(&base), ..*context });
-                let basis = decider.basis(&change.key, seen.is_decided());
-                let (view, basis) =
-                    (seen.viewed.view.as_ref(), basis.with_legacy_core(self.identity.has_legacy_core()));
+                let basis = decider.basis(&change.key, seen.is_decided(), self.identity.protocol);
+                let view = seen.viewed.view.as_ref();
                 let spliced = entry.spliced.then_some(&target.collection.text[..]);
                 // This fails if the document has too many branches. A write to the present version joins them.
                 let made = apply_operation(target.document.as_mut(), &entry.operation, spliced, view, &context, basis);

@@ -139,6 +139,7 @@ impl Replica {
         findings: &Findings,
         catalog: Catalog,
     ) -> Result<(), Error> {
+        self.forget_all_departed();
         if let Some(left) = self.identity.home.filter(|left| left.cluster != found.cluster) {
             tracing::warn!(from = %left.cluster, to = %found.cluster, "this edge moves to a linked cluster");
             if !restored.linked.is_some_and(|linked| linked.has_lineages) {

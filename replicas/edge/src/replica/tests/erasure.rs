@@ -77,6 +77,21 @@ fn no_row_keeps_the_content_of_an_erased_document() {
 }
 
 #[test]
+fn an_unsent_change_of_another_erased_document_does_not_protect_a_kept_change() {
+    let mut core = Core::new(1);
+    let mut edge = enrolled("shop", &mut core);
+    make_copy(CopyKind::Change, &mut edge, &mut core, "ann");
+    edge.replica().subscribe(Subscription::only(vec!["items/bob".parse().unwrap()]).unwrap()).unwrap();
+    edge.sync(&mut core);
+    edge.patch("bob", json!({ "name": "Bob" }));
+    assert_eq!(holders(&mut edge), [Some(CopyKind::Change)].into());
+    for key in ["ann", "bob"] {
+        edge.replica().take_erased(&at(key)).unwrap();
+    }
+    assert_eq!(holders(&mut edge), BTreeSet::new());
+}
+
+#[test]
 fn an_edge_asks_about_a_dropped_document_while_it_has_copies() {
     for kind in [CopyKind::Change, CopyKind::Response] {
         let mut core = Core::new(1);

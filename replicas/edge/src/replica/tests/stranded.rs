@@ -164,7 +164,8 @@ fn a_follow_up_names_the_stranded_change_that_it_builds_on() {
     edge.sync(&mut core);
     let listed = edge.replica().stranded(None, 10).unwrap();
     let [.., first, second] = &listed[..] else { panic!("{listed:?}") };
-    assert_eq!(second.refusal.detail, format!("the change builds on the stranded change {}", first.id));
+    let reason = format!("the change builds on the stranded change {}; the first refusal was: Not this one.", first.id);
+    assert_eq!(second.refusal.detail, reason);
 }
 
 #[test]

@@ -54,6 +54,8 @@ excuses! {
     WorkOfErasedJob: Manual("operate/remove-data.md", "An erased key takes no write again"),
     WorkInDoubt: Manual("develop/refused-work.md", "work from before a restore or recovery can be neither applied nor retried"),
     ResolverRefusesWork: Manual("develop/refused-work.md", "If it refuses, fails or asks which whole document to keep"),
+    PatchNeedsDocument: Manual("develop/refused-work.md", "A patch or a splice cannot be applied if the core has no content of its document."),
+    BlindSaveNeedsChoice: Manual("develop/refused-work.md", "If the save has other values than the document, choose its fields."),
     WorkNamesHiddenFile: Manual("develop/attachments.md", "Otherwise the office cannot apply that work either."),
     WorkNamesUnsentFile: Manual("develop/attachments.md", "The office can apply your refused work only after that upload"),
     RetriedAfterLoss: Manual("develop/refused-work.md", "The core may have it, or get it back, so it could count twice."),
@@ -64,22 +66,11 @@ excuses! {
 
     RepeatIsNotMarked: Bug("a stored response lacks `Idempotent-Replayed` if a leader fails during the repeated request"),
     RepeatOfHeldWrite: Bug("a cluster that holds back a linked write confirms its repetition, although the write can still be lost"),
-    DetourRestoresOldValue: Bug("a retried or applied patch writes the values that its author left alone"),
-    DetourDropsItem: Bug("a retried or applied patch removes the list items that others have added"),
-    DetourRepeatsItem: Bug("a retried or applied form doubles the items of a list, if its author saw other work that was refused"),
-    DetourReplacesText: Bug("a splice that its edge has reapplied replaces the whole text when it is retried or applied"),
-    RebasedWorkIsEmpty: Bug("refused work is listed without its edit, if its edge has rebased it onto a document that was created again"),
     MovedWorkCountsTwice: Bug("the office can apply refused work of a moved edge, although its former cluster has accepted it"),
     DetourWritesItsBase: Bug("a retry or an apply that creates its document also writes the refused writes that its author saw"),
-    SaveAfterLeaving: Bug("an edge takes the save of a document that has left it for a creation"),
-    SpliceCannotBeApplied: Bug("a refused splice cannot be applied once its text has changed"),
-    PatchNeedsDocument: Bug("a refused patch cannot be applied once the core has no content of its deleted document"),
-    SpliceAddsLine: Bug("a reapplied splice adds a line break that nobody has typed"),
+    SpliceCannotBeApplied: Bug("a refused splice whose edge has lost its base cannot be applied once its text has changed"),
     AnswerDropsLaterWrite: Bug("the answer to a question about a whole document drops the writes that no candidate has"),
     QuestionAboutDeleteVanishes: Bug("a further delete or creation ends the question about an edit that it has not seen"),
-    UndoDropsConflict: Bug("the undo of a delete loses the conflicts that waited for a person"),
-    UndoRepeatsItem: Bug("an undo writes a deleted document anew, so its items double where a linked cluster has kept it"),
-    UndoFailsUnderSelector: Bug("a token with a selector cannot undo its own bulk delete"),
 }
 
 impl std::str::FromStr for Excuse {
@@ -153,11 +144,11 @@ mod tests {
 
     #[test]
     fn only_a_withdrawn_excuse_fails_its_world() {
-        let findings = Findings::without([Excuse::SpliceAddsLine].into());
+        let findings = Findings::without([Excuse::FadedAtRest].into());
         (0..2).for_each(|_| findings.excuse(Excuse::LostWithCore, "write 1", "no node has it"));
         assert_eq!(findings.check(), Ok(()));
         assert_eq!(findings.counts(), [(Excuse::LostWithCore, 1)].into());
-        findings.excuse(Excuse::SpliceAddsLine, "file 2", "it is pending");
-        assert!(findings.check().unwrap_err().contains("SpliceAddsLine: file 2: it is pending"));
+        findings.excuse(Excuse::FadedAtRest, "file 2", "it is pending");
+        assert!(findings.check().unwrap_err().contains("FadedAtRest: file 2: it is pending"));
     }
 }

@@ -1,10 +1,13 @@
 //! What sends the writes to a core of one shard on a detour, and what ends one.
 
+use skerry_channel::authority::Authority;
 use skerry_channel::refused::RefusedWork;
-use skerry_host::evaluate::WorkingDocument;
-use skerry_host::evaluate::refused::{deleted_content, restate};
+use skerry_host::evaluate::refused::{Applied, deleted_content, restate};
 use skerry_host::evaluate::removal::cut_off_past;
-use skerry_host::shard::record::{Documents, Effect};
+use skerry_host::evaluate::undelete::undelete;
+use skerry_host::evaluate::{Context, WorkingDocument};
+use skerry_host::shard::record::{DocumentEffect, Documents, Effect};
+use skerry_model::engine::Write;
 use skerry_model::problem::Problem;
 use skerry_model::request::Address;
 
@@ -13,19 +16,38 @@ use super::Core;
 const WORKS: &str = "simulated storage works";
 
 impl Core {
+    /// Deletes an existing document, and takes that back.
+    ///
+    /// # Errors
+    /// The refusal of either write.
+    pub fn delete_and_undelete(&mut self, at: &Address) -> Result<(), Problem> {
+        let deleted = self.etag(at).expect("the document exists");
+        self.write(at, Write::Delete)?;
+        let context = self.context();
+        let rows = &*self.shards[0].rows;
+        let collection = context.catalog.collection(&at.collection).expect("the collection exists");
+        let (working, _) = WorkingDocument::load(rows, &context, collection, &at.key, None)?;
+        let effect = undelete((rows, &context), collection, working, (&Authority::operator(), &deleted))?;
+        self.log(&context, effect);
+        Ok(())
+    }
+
     /// Gives an existing document a new epoch.
     ///
     /// # Errors
     /// Why it cannot have one.
     pub fn begin_epoch(&mut self, at: &Address) -> Result<(), Problem> {
         let context = self.context();
-        let shard = &mut self.shards[0];
         let collection = context.catalog.collection(&at.collection).expect("the collection exists");
-        let (working, _) = WorkingDocument::load(&*shard.rows, &context, collection, &at.key, None)?;
-        let documents = Vec::from_iter(cut_off_past(&context, collection, working)?);
-        let documents = Documents { catalog: context.catalog.version, documents, push: None, notes: Vec::new() };
-        shard.propose(self.now_ms, Effect::Documents(vec![documents]));
+        let (working, _) = WorkingDocument::load(&*self.shards[0].rows, &context, collection, &at.key, None)?;
+        self.log(&context, cut_off_past(&context, collection, working)?);
         Ok(())
+    }
+
+    fn log(&mut self, context: &Context, effect: Option<DocumentEffect>) {
+        let documents = Vec::from_iter(effect);
+        let documents = Documents { catalog: context.catalog.version, documents, push: None, notes: Vec::new() };
+        self.shards[0].propose(self.now_ms, Effect::Documents(vec![documents]));
     }
 
     /// Applies the refused work of an edge, one write after the other.
@@ -40,9 +62,12 @@ impl Core {
             let collection = context.catalog.collection(&at.collection).expect("the collection exists");
             let present = self.view(at).map(|(view, _)| view);
             let deleted = deleted_content(&*self.shards[0].rows, collection.id, &at.key).expect(WORKS);
-            if let Some(write) =
-                restate(&context, collection, (refused, &replica), (present.as_ref(), deleted.as_ref()))?
-            {
+            if let Some(write) = restate(
+                (&*self.shards[0].rows, &context),
+                collection,
+                Applied { refused, replica: &replica, fields: None },
+                (present.as_ref(), deleted.as_ref()),
+            )? {
                 self.write(at, write)?;
             }
         }

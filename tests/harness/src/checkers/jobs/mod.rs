@@ -19,7 +19,7 @@ mod tests;
 pub(crate) mod versions;
 pub(crate) mod writes;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use memchr::memmem;
@@ -95,14 +95,10 @@ pub(crate) struct JobEntry {
     pub(crate) erasure: Erasure,
     /// Whether a practice restore has erased the job, and the original was lost before it had noticed that restore.
     pub(crate) is_erased_in_drill: bool,
-    /// Whether a core has listed refused work that puts the job as its author saw it. No write of the workload does that.
-    pub(crate) has_empty_work: bool,
     /// Whether some cluster has applied its erasure.
     pub(crate) was_erased: bool,
     /// Whether a request or an expiry has deleted it in some cluster.
     was_deleted: bool,
-    /// The writes that save the list as a whole.
-    forms: BTreeSet<Mark>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use super::super::excuse::Excuse;
 use super::super::ledger::Witness;
 use super::super::loss::Loss;
 use super::versions::{Checks, JobHistory, JobVersion, Writer};
-use super::writes::{Intent, Outcome, Place, Survivors};
+use super::writes::{Intent, Outcome, Survivors};
 use super::*;
 
 const JOB: &str = "a";
@@ -67,7 +67,7 @@ fn finds(checked: Result<(), String>, words: &str) {
 #[test]
 fn a_write_that_vanishes_or_doubles_is_found() {
     let mut story = Story::new();
-    let (_, line) = story.write(Witness::Edge, Intent { place: Place::Line, ..Intent::default() });
+    let (_, line) = story.write(Witness::Edge, Intent::default());
     story.next(ann(), json!({ "to": "ann", "price": 0, LINES: [line] })).unwrap();
     finds(story.next(Writer::Office, json!({ "to": "ann", LINES: [line, line] })), "counts twice");
     finds(story.next(Writer::Office, json!({ "to": "ann", LINES: [] })), "is missing");
@@ -157,13 +157,12 @@ fn an_hour_without_its_write_is_found() {
 
 #[test]
 fn an_apply_that_changes_another_field_is_found() {
-    for (repeated, excuses) in [(vec![], vec![]), (vec!["price".to_owned()], vec![Excuse::DetourRestoresOldValue])] {
+    for repeated in [vec![], vec!["price".to_owned()]] {
         let mut story = Story::new();
         let (mark, field) = story.write(Witness::Edge, Intent { repeated, ..Intent::default() });
         story.ledger.write(mark).has_detour = true;
         let checked = story.next(Writer::Dispatcher, json!({ "to": "ann", "price": 7, field: 0 }));
-        assert_eq!(checked.is_ok(), !excuses.is_empty());
-        assert_eq!(Vec::from_iter(story.ledger.findings.counts().into_keys()), excuses);
+        finds(checked, "has changed price");
     }
 }
 

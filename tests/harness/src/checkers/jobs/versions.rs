@@ -6,7 +6,6 @@ use serde_json::Value;
 
 use super::super::excuse::Excuse;
 use super::rights::{against_rights, against_rule};
-use super::writes::Place;
 use super::{ENDS, Erasure, JobLedger, Mark, NOTES, UNSURE, marks_in};
 
 /// The plain fields that people set. The resolver sets others.
@@ -99,7 +98,6 @@ impl JobLedger {
         self.check_writer(history, &version, &change);
         if history.newest.is_null() {
             self.note_creation(&new, &version.writer);
-            shown.iter().for_each(|mark| self.write(*mark).was_undeleted |= version.writer == Writer::Bulk);
         }
         self.check_forbidden(&shown, version.checks, &change);
         self.check_undo(key, history, &version);
@@ -123,7 +121,6 @@ impl JobLedger {
             self.allow_removal(history.arrived().filter(|mark| !shown.contains(mark)));
         } else if !version.content.is_null() {
             self.check_detour(&new, &history.newest, &version, &change);
-            self.note_replaced_text(&new, &history.newest, &shown);
             self.check_notes(key, &version.content);
             self.check_marks(&shown, history.arrived().chain(new), version.conflicts, &change);
         }
@@ -214,8 +211,7 @@ impl JobLedger {
     fn check_undo(&self, key: &str, history: &mut JobHistory, version: &JobVersion) {
         let is_bulk = version.writer == Writer::Bulk;
         if is_bulk && history.waited_at_bulk_delete && !version.content.is_null() && !version.waits {
-            let subject = format!("job {key} at {}", version.now_ms);
-            self.findings.excuse(Excuse::UndoDropsConflict, subject, "a conflict waited before the delete");
+            self.findings.fail(format!("an undo has dropped the conflict of job {key} at {}", version.now_ms));
         }
         history.waited_at_bulk_delete = is_bulk && history.waits && version.content.is_null();
     }
@@ -233,22 +229,7 @@ impl JobLedger {
             if writes.iter().any(|(_, it)| has(&it.intent.changed) || (!it.has_detour && has(&it.intent.repeated))) {
                 continue;
             }
-            let Some((mark, write)) = writes.iter().find(|(_, write)| has(&write.intent.repeated)) else {
-                return self.findings.fail(format!("a retry or an apply of {new:?} has changed {field}: {change}"));
-            };
-            let excuse = if write.is_after_leaving { Excuse::SaveAfterLeaving } else { Excuse::DetourRestoresOldValue };
-            self.findings.excuse(excuse, self.name(*mark), format!("its author left {field} alone, but {change}"));
-        }
-    }
-
-    fn note_replaced_text(&mut self, new: &BTreeSet<Mark>, before: &Value, shown: &[Mark]) {
-        let mut writes = new.iter().map(|mark| &self.writes[*mark as usize]);
-        if writes.any(|write| write.has_detour && write.intent.place == Place::Note) {
-            let typed = marks_in(before[NOTES].to_string().as_bytes());
-            typed
-                .into_iter()
-                .filter(|mark| !shown.contains(mark))
-                .for_each(|mark| self.write(mark).is_typed_over = true);
+            self.findings.fail(format!("a retry or an apply of {new:?} has changed {field}: {change}"));
         }
     }
 
@@ -260,10 +241,8 @@ impl JobLedger {
             let mut marks = word.split_inclusive('x');
             marks.all(|mark| mark.starts_with(&marker) && marks_in(mark.as_bytes()).len() == 1)
         };
-        if !notes.split([' ', '\n']).all(is_marks) {
+        if !notes.split(' ').all(is_marks) {
             self.findings.fail(format!("the notes of job {key} have a word that nobody has typed: {notes:?}"));
-        } else if notes.contains('\n') {
-            self.findings.excuse(Excuse::SpliceAddsLine, format!("the notes of job {key}"), format!("{notes:?}"));
         }
     }
 

@@ -9,27 +9,16 @@ use super::super::loss::Loss;
 use super::{HOURS, JOBS, JobLedger, Mark, mark_text};
 
 /// Where a write leaves its mark.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Place {
-    #[default]
-    Field,
-    Line,
-    Note,
-}
-
 /// What the author of a write wants.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Intent {
     pub(crate) job: String,
-    pub(crate) place: Place,
     /// The plain fields to which he gives a new value.
     pub(crate) changed: Vec<String>,
     /// The plain fields that his request names with the value that he saw.
     pub(crate) repeated: Vec<String>,
     /// The marks in the form that he saves as a whole.
     pub(crate) form: Option<BTreeSet<Mark>>,
-    /// Whether that form has a mark twice, as his device has shown it.
-    pub(crate) has_double: bool,
     /// Whether the rule or the schema must refuse it.
     pub(crate) is_forbidden: bool,
     /// The counter to which its transaction adds one hour.
@@ -40,8 +29,6 @@ pub(crate) struct Intent {
 pub(crate) struct WriteEntry {
     pub(crate) intent: Intent,
     pub(crate) witness: Option<Witness>,
-    /// Whether it saves a form whose job had left the device.
-    pub(crate) is_after_leaving: bool,
     /// Whether somebody has retried or applied it.
     pub(crate) has_detour: bool,
     /// The cluster in which the office has applied it. Its device then no longer keeps it.
@@ -66,10 +53,6 @@ pub(crate) struct WriteEntry {
     pub(crate) has_met_answer: bool,
     /// Whether its deleted job had a question, which a later version lacked.
     pub(super) has_lost_question: bool,
-    /// Whether it has left the text of its job when a splice arrived by a detour.
-    pub(super) is_typed_over: bool,
-    /// Whether the undo of a delete has written it again.
-    pub(super) was_undeleted: bool,
     /// Whether it has arrived only because the author of another write saw it.
     pub(super) has_come_with_base: bool,
     /// Whether no surviving node had it after a loss.
@@ -111,7 +94,6 @@ impl JobLedger {
     /// Enters a write before it is sent.
     pub(crate) fn begin(&mut self, intent: Intent) -> Mark {
         let mark = self.next_mark();
-        self.job(&intent.job).forms.extend(intent.form.as_ref().map(|_| mark));
         self.writes.push(WriteEntry { intent, losses: self.losses, ..WriteEntry::default() });
         mark
     }
@@ -237,12 +219,6 @@ impl JobLedger {
         if write.may_be_removed || is_discarded || self.may_be_erased(&write.intent.job) {
             return;
         }
-        let lacks_it = |form: &WriteEntry| {
-            write.intent.place != Place::Field && form.intent.form.as_ref().is_some_and(|marks| !marks.contains(&mark))
-        };
-        let overwrites_list = |form: &WriteEntry| {
-            lacks_it(form) && form.has_detour && write.intent.place == Place::Line && !form.intent.repeated.is_empty()
-        };
         let job = &self.jobs[&write.intent.job];
         let (excuse, evidence) = if job.is_erased_in_drill {
             (Excuse::UnnoticedDrill, "a practice restore has erased its job".to_owned())
@@ -252,16 +228,8 @@ impl JobLedger {
             (Excuse::LostWithCore, "no surviving node had it".to_owned())
         } else if write.has_met_answer {
             (Excuse::AnswerDropsLaterWrite, "it was in no candidate of an answered question".to_owned())
-        } else if !write.has_arrived && write.witness == Some(Witness::Edge) && job.has_empty_work {
-            (Excuse::RebasedWorkIsEmpty, "the core has listed work for its job that changes nothing".to_owned())
-        } else if write.is_typed_over {
-            (Excuse::DetourReplacesText, "it has left the text when a splice was retried or applied".to_owned())
         } else if write.has_lost_question {
             (Excuse::QuestionAboutDeleteVanishes, "the question about its deleted job has vanished".to_owned())
-        } else if let Some(form) = self.form_beside(mark, |form| form.is_after_leaving && lacks_it(form)) {
-            (Excuse::SaveAfterLeaving, format!("{form} has replaced it"))
-        } else if let Some(form) = self.form_beside(mark, overwrites_list) {
-            (Excuse::DetourDropsItem, format!("{form} has a list without it, and took a detour"))
         } else {
             return self.findings.fail(format!("{} is missing {when}; {write:?}", self.name(mark)));
         };
@@ -271,32 +239,16 @@ impl JobLedger {
     /// Judges that a write is in its job more than once.
     pub(super) fn judge_double(&self, mark: Mark, when: &str) {
         let write = &self.writes[mark as usize];
-        let has_it = |form: &WriteEntry| form.intent.form.as_ref().is_some_and(|marks| marks.contains(&mark));
-        let builds_on_refused_work =
-            |form: &WriteEntry| form.has_detour && has_it(form) && (write.has_detour || form.intent.has_double);
-        let (excuse, evidence) =
-            if let Some(form) = self.form_beside(mark, |form| form.is_after_leaving && has_it(form)) {
-                (Excuse::SaveAfterLeaving, format!("{form} has it too"))
-            } else if let Some(form) = self.form_beside(mark, builds_on_refused_work) {
-                (Excuse::DetourRepeatsItem, format!("{form} builds on refused work, and took a detour"))
-            } else if write.has_come_with_base {
-                (Excuse::DetourWritesItsBase, "it has also come with the base of another write".to_owned())
-            } else if write.is_applied_after_arrival {
-                (Excuse::MovedWorkCountsTwice, "a cluster had it before the office applied it".to_owned())
-            } else if write.was_undeleted && self.is_linked {
-                (Excuse::UndoRepeatsItem, "the undo of a delete has written it again".to_owned())
-            } else if write.is_retried_after_loss {
-                (Excuse::RetriedAfterLoss, "its device has retried it".to_owned())
-            } else {
-                return self.findings.fail(format!("{} counts twice {when}; {write:?}", self.name(mark)));
-            };
+        let (excuse, evidence) = if write.has_come_with_base {
+            (Excuse::DetourWritesItsBase, "it has also come with the base of another write".to_owned())
+        } else if write.is_applied_after_arrival {
+            (Excuse::MovedWorkCountsTwice, "a cluster had it before the office applied it".to_owned())
+        } else if write.is_retried_after_loss {
+            (Excuse::RetriedAfterLoss, "its device has retried it".to_owned())
+        } else {
+            return self.findings.fail(format!("{} counts twice {when}; {write:?}", self.name(mark)));
+        };
         self.findings.excuse(excuse, self.name(mark), format!("it counts twice {when}: {evidence}"));
-    }
-
-    /// The name of another write that has saved the same job as a whole.
-    fn form_beside(&self, mark: Mark, is_wanted: impl Fn(&WriteEntry) -> bool) -> Option<String> {
-        let mut forms = self.jobs[&self.writes[mark as usize].intent.job].forms.iter().copied();
-        forms.find(|form| *form != mark && is_wanted(&self.writes[*form as usize])).map(|form| self.name(form))
     }
 
     pub(crate) fn name(&self, mark: Mark) -> String {

@@ -11,7 +11,7 @@ use skerry_model::policy::Choice;
 use skerry_model::request::{Conflicts, OpenConflict};
 
 use super::company::{Company, object, pick};
-use crate::checkers::jobs::writes::{Intent, Place};
+use crate::checkers::jobs::writes::Intent;
 use crate::checkers::jobs::{LINES, Mark, NOTES, UNSURE, marks_in};
 
 /// The plain fields of a form.
@@ -38,14 +38,10 @@ impl Company {
             form["status"] = pick(random, &["open", "closed"]).into();
         }
         let (repeated, changed) = FORM_FIELDS.map(str::to_owned).into_iter().partition(|it| form[it] == seen[it]);
-        let marks = marks_in(form.to_string().as_bytes());
-        let distinct = BTreeSet::from_iter(marks.iter().copied());
         let intent = Intent {
-            place: Place::Line,
             changed,
             repeated: if is_put { Vec::new() } else { repeated },
-            has_double: distinct.len() < marks.len(),
-            form: Some(distinct),
+            form: Some(BTreeSet::from_iter(marks_in(form.to_string().as_bytes()))),
             ..about(job)
         };
         let (mark, text) = self.begin(intent);
@@ -56,7 +52,7 @@ impl Company {
 
     /// Types a word between two others.
     pub(super) fn type_word(&self, job: &str, seen: &Value, random: &mut StdRng) -> Edit {
-        let (mark, text) = self.begin(Intent { place: Place::Note, ..about(job) });
+        let (mark, text) = self.begin(about(job));
         let ends = seen[NOTES].as_str().unwrap_or_default().match_indices(' ').map(|(at, _)| at + 1);
         let at = pick(random, &Vec::from_iter(ends.chain([0])));
         let splice = json!({ "path": format!("/{NOTES}"), "at": at, "insert": text + " " });

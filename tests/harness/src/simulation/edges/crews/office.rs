@@ -331,9 +331,6 @@ impl Desk {
         }
         for (id, claim) in entries {
             let marks = Vec::from_iter(claim.writes.iter().flat_map(marks_of));
-            for write in claim.writes.iter().filter(|write| is_empty(write)) {
-                self.company.books().ledger.job(write.key.as_str()).has_empty_work = true;
-            }
             let is_forbidden = |mark: &Mark| self.company.books().ledger.write(*mark).intent.is_forbidden;
             let is_wanted = !marks.iter().any(is_forbidden) && choice.is_none_or(|choice| choice % 7 > 0);
             // Two dispatchers can click at the same moment.
@@ -354,7 +351,7 @@ impl Desk {
         let client = &self.client(DISPATCHER);
         let answers = join_all((0..clicks).map(|_| client.apply_stranded_document(id))).await;
         tracing::info!(?marks, ?claim, ?answers, "the office applies");
-        let job = claim.writes.iter().find(|write| write.collection.as_str() == JOBS).map(|write| write.key.as_str());
+        let job = claim.writes.iter().find(|write| write.collection.as_str() == JOBS);
         if answers.iter().all(Result::is_err) {
             let mut problems = answers.iter().filter_map(|answer| answer.as_ref().err()?.problem());
             let found = problems.find_map(|problem| Some((self.excuse_for_refusal(problem, job, marks)?, problem)));
@@ -365,7 +362,7 @@ impl Desk {
         self.company.books().counts.add(FaultKind::WorkApplied);
         self.confirm_decision(client, id).await;
         // Then its device can retry the work before it hears of this.
-        if let Some(key) = job {
+        if let Some(key) = job.map(|write| write.key.as_str()) {
             self.company.touch(key, Feature::RefusedWork);
             let back = json!({ "to": claim.writer.trim_start_matches("app:"), "status": "open" });
             self.set(&self.client(OFFICE), key, back).await;
@@ -374,18 +371,21 @@ impl Desk {
     }
 
     /// Why work can never be applied. After any other problem the office tries again, so that the world fails if the problem stays.
-    fn excuse_for_refusal(&self, problem: &Problem, job: Option<&str>, marks: &[Mark]) -> Option<Excuse> {
+    fn excuse_for_refusal(&self, problem: &Problem, write: Option<&ClaimedWrite>, marks: &[Mark]) -> Option<Excuse> {
         let books = self.company.books();
         let ledger = &books.ledger;
-        let job = job?;
+        let write = write?;
+        let job = write.key.as_str();
         // These refusals have one kind and no `Reason`, so only their words tell them apart.
         let says = |words| problem.kind == ProblemKind::Refused && problem.detail.contains(words);
         if matches!(problem.kind, ProblemKind::CollectionNotFound | ProblemKind::StrandedNotFound) {
             ledger.is_of_deleted_collection(job, marks).then_some(Excuse::WorkOfDeletedCollection)
         } else if problem.is_erased() {
             Some(Excuse::WorkOfErasedJob)
+        } else if says("choose its fields") {
+            write.base.is_none().then_some(Excuse::BlindSaveNeedsChoice)
         } else if says("it edits a text that has changed since") {
-            Some(Excuse::SpliceCannotBeApplied)
+            write.base.is_none().then_some(Excuse::SpliceCannotBeApplied)
         } else if says("the resolver cannot decide") || says("the resolver leaves a decision") {
             self.company.has(Feature::Questions).then_some(Excuse::ResolverRefusesWork)
         } else if says("it names a removed file") {
@@ -408,10 +408,6 @@ fn body_of(key: &str, write: Write) -> WriteBody {
         Write::Operation(operation) => WriteBody { operate: at, value: Some(operation), ..WriteBody::default() },
         _ => unreachable!("no edit is such a write"),
     }
-}
-
-fn is_empty(write: &ClaimedWrite) -> bool {
-    matches!(&write.wanted, Wanted::Put(value) if write.base.is_some() && value.as_object() == write.base.as_ref())
 }
 
 /// The marks that refused work would add.

@@ -26,7 +26,6 @@ use super::super::super::machine::SimulatedRandom;
 use super::super::super::stock::{JOB_RESOLVER, RULE};
 use super::company::{CLEANER, FOREMAN, HOURS, JOBS, OPERATOR, TEAMS, TECHNICIANS, address, collection, object};
 use super::desk::{Desk, has_kind};
-use crate::checkers::excuse::Excuse;
 use crate::checkers::jobs::rights::OFFICE;
 use crate::checkers::jobs::{ENDS, Erasure, LINES, NOTES, marker};
 
@@ -243,12 +242,7 @@ impl Desk {
         if deleted.is_ok() && user == FOREMAN && matches!(undone, Err(transfer::Error::LeftOut { .. })) {
             // If a wider token can undo it, neither a later write nor the history window was the reason.
             if undo::undo(&self.client(CLEANER), &journal.path(), false, Output::traced()).await.is_ok() {
-                let subject = format!("job {key} at {}", self.company.books().now_ms);
-                self.company.findings.excuse(
-                    Excuse::UndoFailsUnderSelector,
-                    subject,
-                    "only a wider token can undo its delete",
-                );
+                self.company.findings.fail(format!("only a wider token can undo the delete of job {key}"));
             }
         }
     }

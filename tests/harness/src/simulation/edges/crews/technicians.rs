@@ -208,7 +208,6 @@ impl Visit {
         }
         let Edit { mark, write } = self.company.save_form(key, &fields_of_form(content), false, &mut self.random);
         let Write::Patch(form) = write else { unreachable!("a patch was asked for") };
-        self.company.books().ledger.write(mark).is_after_leaving = true;
         self.write(key, Edit { mark, write: Write::Put(object(form)) }, None).await
     }
 

@@ -11,6 +11,7 @@ use super::link_promises::{
     check_transfers_arrive_whole, link_munich_again, mesh_with, move_from_removed_munich, pay, stranded, until_stranded,
 };
 use super::links::{increment, link, put, until_collection, until_count, until_read};
+use super::questions::{answer_twice, check_undo_continues_documents};
 use super::requests::{BINARIES, Load, create, read, write};
 use super::resolvers;
 
@@ -180,6 +181,15 @@ fn a_sale_that_an_older_edge_has_repeated_is_listed() {
     let _shop = move_from_removed_munich(&mesh);
     link_munich_again(&mesh);
     assert_eq!(until_stranded(&mesh).1["kind"], "repeated");
+}
+
+#[test]
+#[ignore = "needs the previous release as SKERRY_PREVIOUS"]
+fn an_edge_of_the_previous_release_agrees_about_undeletes_and_answers() {
+    let (mut cluster, url) = resolvers::start(1, ASKING_RESOLVER);
+    cluster.set_binaries(previous());
+    check_undo_continues_documents(&cluster, &url);
+    answer_twice(&cluster, &url);
 }
 
 #[test]

@@ -6,8 +6,9 @@ use skerry_tests::ASKING_RESOLVER;
 use skerry_tests::processes::{Cluster, Edge, http, metrics, page, run, until};
 
 use super::plugins::deploy;
-use super::requests::{BINARIES, read, write};
+use super::requests::{BINARIES, create, read, write};
 use super::resolvers::{about, concurrently, start};
+use super::transactions::ask;
 
 fn left(remaining: i64) -> Value {
     json!({ "remaining": remaining })
@@ -114,4 +115,92 @@ fn a_question_delays_an_expiry_unless_that_is_told_otherwise() {
 
     cluster.cli(&[&set_expiry[..], &["--even-with-questions"]].concat()).unwrap();
     until("the legal deadline", || read(&url, "items", "asked").is_none().then_some(()));
+}
+
+fn questions(url: &str, key: &str) -> Vec<Value> {
+    let report = about(url, key, "conflicts");
+    report["conflicts"].as_array().unwrap().iter().filter_map(|conflict| conflict.get("question").cloned()).collect()
+}
+
+/// An undo keeps an open question, and the sale of a till that has never heard of the delete.
+pub(super) fn check_undo_continues_documents(cluster: &Cluster, url: &str) {
+    let edge = Edge::start(cluster, "shop");
+    concurrently(url, &edge, "asked", &left(10), [left(9), left(7)]);
+    assert_eq!(write(url, "PUT", "items", "sold", &left(10)), 201);
+    let tell = |commands: [&str; 2]| commands.map(|command| run(BINARIES.edge, &edge.url(), &[command]).unwrap());
+    tell(["sync", "offline"]);
+    assert_eq!(write(&edge.url(), "PATCH", "items", "sold", &left(6)), 200);
+    let asked = read(url, "items", "asked");
+    let emptied = run(BINARIES.skerry, url, &["bulk", "delete", "items", "{}", "--json"]).unwrap();
+    let undo = emptied.parse::<Value>().unwrap()["undo"].as_str().unwrap().to_owned();
+    assert_eq!(read(url, "items", "asked"), None);
+    run(BINARIES.skerry, url, &Vec::from_iter(undo.split(' ').skip(1))).unwrap();
+    tell(["online", "sync"]);
+    for server in [url, &edge.url()] {
+        assert_eq!(["asked", "sold"].map(|key| read(server, "items", key)), [asked.clone(), Some(left(6))]);
+        assert_eq!(questions(server, "asked"), ["Two tills have sold at once."]);
+        assert_eq!(about(server, "sold", "conflicts")["conflicts"], json!([]));
+    }
+    assert_eq!(write(&edge.url(), "PATCH", "items", "sold", &left(5)), 200);
+    until("the next sale", || read(url, "items", "sold").filter(|sold| *sold == left(5)));
+}
+
+#[test]
+fn an_undo_continues_the_deleted_documents() {
+    let (cluster, url) = start(3, ASKING_RESOLVER);
+    check_undo_continues_documents(&cluster, &url);
+}
+
+#[test]
+fn an_undelete_fails_after_a_later_write_and_can_be_repeated() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    let url = cluster.url(0);
+    for policy in ["strict", "lww"] {
+        create(&url, policy, policy);
+        let document = format!("{url}/v1/collections/{policy}/documents/1");
+        let [older, last] = [1, 2].map(|remaining| ask("PUT", &document, &[], &left(remaining)).etag.unwrap());
+        let undelete = |etag: &str, dry_run: bool| {
+            ask(
+                "POST",
+                &format!("{document}/undelete"),
+                &[],
+                &json!({ "etag": etag.trim_matches('"'), "dry_run": dry_run }),
+            )
+        };
+        assert_eq!(undelete(&last, false).status, 412);
+        ask("DELETE", &document, &[], &Value::Null).ok();
+        assert_eq!(undelete(&older, false).status, 412);
+        assert_eq!(undelete(&last, true).ok()["change"], "created");
+        assert_eq!(read(&url, policy, "1"), None);
+        assert_eq!([(); 2].map(|()| undelete(&last, false).ok()["change"].take()), ["created", "unchanged"]);
+        assert_eq!(read(&url, policy, "1"), Some(left(2)));
+        assert_eq!(write(&url, "PUT", policy, "1", &left(3)), 200);
+        assert_eq!(undelete(&last, false).status, 412);
+    }
+}
+
+/// A person at the core and one at an edge answer one question in opposite ways.
+pub(super) fn answer_twice(cluster: &Cluster, url: &str) -> Edge {
+    let edge = Edge::start(cluster, "van");
+    concurrently(url, &edge, "twice", &left(10), [left(9), left(7)]);
+    run(BINARIES.edge, &edge.url(), &["offline"]).unwrap();
+    for (server, value) in [(url, r#""yes""#), (&edge.url(), r#""no""#)] {
+        run(BINARIES.skerry, server, &["conflicts", "settle", "items", "twice", "--at", "/unsure", "--value", value])
+            .unwrap();
+    }
+    for command in ["online", "sync"] {
+        run(BINARIES.edge, &edge.url(), &[command]).unwrap();
+    }
+    assert_eq!(read(&edge.url(), "items", "twice"), read(url, "items", "twice"));
+    assert_eq!(read(url, "items", "twice").unwrap()["remaining"], 6);
+    edge
+}
+
+#[test]
+fn opposite_answers_wait_for_a_person_again() {
+    let (cluster, url) = start(1, ASKING_RESOLVER);
+    let edge = answer_twice(&cluster, &url);
+    for server in [&url, &edge.url()] {
+        assert_eq!(questions(server, "twice"), ["People have answered this question in different ways."]);
+    }
 }

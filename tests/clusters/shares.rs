@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use skerry_tests::cities::Mesh;
 use skerry_tests::processes::{Cluster, Edge, http, until};
 
-use super::links::until_collection;
+use super::links::{lose_and_restore, until_collection};
 use super::requests::BINARIES;
 
 const SEATS: &str = "/v1/collections/seats/documents/monday";
@@ -138,4 +138,33 @@ fn only_the_home_takes_over_the_seats_of_a_retired_cluster() {
     for refused in [relay.cli(&["replica", "link", &berlin]), cities[0].cli(&["replica", "link", &relay.url(0)])] {
         assert!(refused.unwrap_err().contains("writes of the retired cluster munich"));
     }
+}
+
+#[test]
+fn a_restored_core_sells_no_seat_twice_while_its_link_is_paused() {
+    let mut mesh = Mesh::start(BINARIES, 2, 1);
+    let urls = [mesh.url(0), mesh.url(1)];
+    mesh.cities[0].cli(&["plugin", "deploy", "bounded-counter"]).unwrap();
+    mesh.cities[0].cli(&["collection", "create", "seats", "--policy", "plugin:bounded-counter"]).unwrap();
+    until_collection(&mesh.cities[1], "seats");
+    let until_seats = |url: &str, seats: u8| {
+        until("the seats", || http(&format!("{url}{SEATS}"), "GET", None).ok().filter(|(_, it)| it["value"] == seats));
+    };
+    accept(&urls[0], &json!({ "add": 2 }));
+    let backup = format!("file://{}", mesh.cities[0].folder().join("backup").display());
+    mesh.cities[0].cli(&["backup", "create", "--to", &backup]).unwrap();
+    accept(&urls[0], &json!({ "take": 1 }));
+    until_seats(&urls[1], 1);
+    mesh.cut_off(&[0]);
+    lose_and_restore(&mut mesh.cities[0], &backup, &["--at", "end", "--edges", "strand"]);
+    mesh.cities[0].cli(&["replica", "pause", "munich"]).unwrap();
+    let take = |n: u8| http(&format!("{}{SEATS}/operations", urls[0]), "POST", Some(&json!({ "take": n }))).unwrap();
+    let (status, answer) = take(2);
+    assert!(status == 503 && answer.to_string().contains("waits for its linked clusters"), "{status} {answer}");
+
+    mesh.heal();
+    mesh.cities[0].cli(&["replica", "resume", "munich"]).unwrap();
+    until("the end of the wait", || (take(2).0 == 422).then_some(()));
+    assert_eq!(take(1).0, 200);
+    until_seats(&urls[1], 0);
 }

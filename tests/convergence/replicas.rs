@@ -108,6 +108,7 @@ proptest! {
         let has_reason = |detail: &String| {
             detail.starts_with("the document was ")
                 || detail.contains("builds on")
+                || (has_epochs && detail.starts_with("others have deleted the document, and have created another"))
                 || (has_epochs && REFUSALS.iter().any(|refusal| detail.contains(refusal)))
         };
         for edge in &mut world.edges {

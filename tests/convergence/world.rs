@@ -84,16 +84,16 @@ pub(super) struct World {
 impl World {
     /// `collections` are pairs of name and policy.
     pub(super) fn new(shards: u16, collections: &[(&str, &str)]) -> Self {
-        Self::create(shards, collections, &[])
+        Self::create(Core::new(shards, bundled()), collections, &[])
     }
 
     /// One shard, and collections with a text field.
     pub(super) fn with_text(collections: &[(&str, &str)], field: &str) -> Self {
-        Self::create(1, collections, &[field.to_owned()])
+        Self::create(Core::new(1, bundled()), collections, &[field.to_owned()])
     }
 
-    fn create(shards: u16, collections: &[(&str, &str)], text: &[String]) -> Self {
-        let mut core = Core::new(shards, bundled());
+    /// `core` has no plugins and no collections yet.
+    pub(super) fn create(mut core: Core, collections: &[(&str, &str)], text: &[String]) -> Self {
         for (bundled, world) in
             [(standard::STOCK, policy::World::Resolver), (standard::MAX_REGISTER, policy::World::MergePolicy)]
         {

@@ -100,10 +100,13 @@ GET    /v1/erasures                                     admin
 GET    /v1/restores                                     any
 GET    /v1/collections/items/settings                   read:items
 PUT    /v1/collections/items/settings                   admin
+PUT    /v1/collections/items/reviewers                  admin
+DELETE /v1/collections/items/reviewers                  admin
 GET    /v1/collections/items/restore                    any
 PUT    /v1/collections/items/restore                    write:items
 DELETE /v1/collections/items/restore                    write:items
 GET    /v1/collections/items/documents/ab/history       read:items/ab
+POST   /v1/collections/items/documents/ab/undelete      write:items/ab
 GET    /v1/collections/items/documents/ab/last-merge    admin
 GET    /v1/plugins                                      read
 GET    /v1/plugins/none                                 some
@@ -139,6 +142,10 @@ GET    /v1/stranded-documents                           writes
 GET    /v1/stranded-documents/none                      writes
 DELETE /v1/stranded-documents/none                      writes
 POST   /v1/stranded-documents/none/apply                writes
+POST   /v1/stranded-documents/none/apply-fields         writes
+GET    /v1/stranded-documents/none/preview              writes
+GET    /v1/decided-work                                 admin
+DELETE /v1/decided-work/none/content                    admin
 POST   /v1/link                                         peer
 GET    /v1/link/frames/none                             peer
 PUT    /v1/link/frames/none                             peer

@@ -14,6 +14,7 @@ use skerry_host::documents::sweep::Retention;
 use skerry_host::messages::link::LinkRequest;
 use skerry_host::shard::catalog::CatalogStep;
 use skerry_host::shard::keys::copies::CopyKind;
+use skerry_host::shard::keys::decided::{Decider, WorkOutcome};
 use skerry_host::shard::keys::erasure::ErasureScope;
 use skerry_host::shard::keys::refused::ListedWork;
 use skerry_host::shard::keys::stranded::{Cause, StrandedDocument};
@@ -110,12 +111,18 @@ async fn make_copy(services: Services, kind: CopyKind) -> bool {
         CopyKind::Decision | CopyKind::Response => {
             assert_eq!(read_under_key(services.clone()).await, Some(view(secret())))
         }
-        CopyKind::RefusedWork => {
-            let write =
-                RefusedWrite { at: ann(), base: Base::None, edit: Edit::Put(view(secret())), is_create_only: false };
+        CopyKind::RefusedWork | CopyKind::DiscardedWork => {
+            let id = Nonce::from_bytes([kind as u8; 16]);
+            let write = RefusedWrite {
+                at: ann(),
+                base: Base::None,
+                edit: Edit::Put(view(secret())),
+                is_create_only: false,
+                cursor: None,
+            };
             let refusal = Refusal { kind: "refused".to_owned(), detail: String::new() };
             let work = ListedWork {
-                id: Nonce::from_bytes([1; 16]),
+                id,
                 writer: "app:ann".to_owned(),
                 replica: "van".parse().unwrap(),
                 time_ms,
@@ -125,6 +132,11 @@ async fn make_copy(services: Services, kind: CopyKind) -> bool {
                 writer_rights: None,
             };
             node.log(shard, RepeatableEffect::ListWork(vec![work])).await.unwrap();
+            if kind == CopyKind::DiscardedWork {
+                let decider =
+                    Decider { outcome: WorkOutcome::Discarded, name: "app:dee".to_owned(), keeps_content: true };
+                node.log(shard, RepeatableEffect::DecideWork(vec![(id, decider)])).await.unwrap();
+            }
         }
         CopyKind::Stranded => log_note(LinkNote::Strand(listed)).await,
         CopyKind::Suspect => {

@@ -2,7 +2,7 @@
 //! compares the results. The direct route never rebases anything, so it is the oracle.
 //!
 //! A person's retry or apply is compared with a direct write that has no confirmations, and is later than all others. Under a document
-//! resolver, no detour has confirmations.
+//! resolver, no rebased write has confirmations, and neither has the copy of a linked cluster's write.
 //!
 //! `PROPTEST_CASES` sets the number of cases, and `PROPTEST_RNG_SEED` chooses others.
 
@@ -20,6 +20,7 @@ use skerry_host::shard::catalog::CatalogStep;
 use skerry_host::shard::format::Format;
 use skerry_model::engine::Write;
 use skerry_model::request::Address;
+use skerry_tests::core::Core;
 use skerry_tests::edge::Edge;
 
 use self::order::{Edit, Form, edit};
@@ -30,6 +31,9 @@ const POLICIES: [&str; 3] = ["lww", "json", STOCK];
 const EDGE: &str = "van";
 /// The time between two edits, in milliseconds.
 const STEP_MS: u64 = 1_000;
+/// The first of the values that each side writes.
+const OWN_NUMBERS: u32 = 10;
+const OTHERS_NUMBERS: u32 = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Detour {
@@ -45,11 +49,34 @@ enum Detour {
     /// The edge rebases onto a new epoch, and is refused then.
     EpochAndRetry,
     EpochAndApply,
+    /// The document is deleted after so many of the others' edits, and that is undone. The edge may hear of it before it pushes.
+    UndoneDelete {
+        after: usize,
+        pulls_first: bool,
+    },
+    /// A copy of the edge's folder has synced first, so the edge writes its changes again under a new name.
+    Fork,
+    /// The edge syncs with a linked cluster, while the home begins an epoch after so many of the others' edits.
+    Link {
+        after: usize,
+    },
+    /// A client of the core names its base, whose epoch has ended after so many of the others' edits.
+    Base {
+        after: usize,
+    },
 }
 
 impl Detour {
     const fn is_chosen(self) -> bool {
-        !matches!(self, Self::Epoch { .. } | Self::TwoEpochs)
+        matches!(self, Self::Retry | Self::Apply | Self::EpochAndRetry | Self::EpochAndApply)
+    }
+
+    fn keeps_confirmations(self, policy: &str) -> bool {
+        match self {
+            Self::UndoneDelete { .. } | Self::Fork => true,
+            Self::Epoch { .. } | Self::TwoEpochs | Self::Base { .. } => policy != STOCK,
+            Self::Retry | Self::Apply | Self::EpochAndRetry | Self::EpochAndApply | Self::Link { .. } => false,
+        }
     }
 }
 
@@ -71,14 +98,23 @@ fn case() -> impl Strategy<Value = Case> {
         2 => Just(Detour::Apply),
         1 => Just(Detour::EpochAndRetry),
         1 => Just(Detour::EpochAndApply),
+        2 => (0..=4_usize, any::<bool>()).prop_map(|(after, pulls_first)| Detour::UndoneDelete { after, pulls_first }),
+        1 => Just(Detour::Fork),
+        2 => (0..=4_usize).prop_map(|after| Detour::Link { after }),
+        1 => (0..=4_usize).prop_map(|after| Detour::Base { after }),
     ];
     let own =
         prop::collection::vec((edit(&[Form::Put, Form::Patch, Form::WholePatch, Form::Splice]), 0..=4_usize), 1..=4);
     // The confirmations of others leave no trace in the content.
     let others = prop::collection::vec(edit(&[Form::Put, Form::Patch, Form::Splice]), 0..=4);
     (prop::sample::select(&POLICIES[..]), detour, own, others).prop_map(|(policy, detour, own, others)| {
-        let (own, mut earlier): (Vec<_>, Vec<_>) = own.into_iter().unzip();
+        let (mut own, mut earlier): (Vec<_>, Vec<_>) = own.into_iter().unzip();
         earlier.sort_unstable();
+        // One request is one write, and has the time of its arrival.
+        if let Detour::Base { .. } = detour {
+            own.truncate(1);
+            earlier = vec![others.len()];
+        }
         Case { policy, detour, own, others, earlier }
     })
 }
@@ -124,26 +160,59 @@ impl Outcome {
 
 struct Play {
     world: World,
+    /// The cluster of the edge, if that is not the home.
+    linked: Option<Core>,
     edge: Edge,
     began_ms: u64,
 }
 
 impl Play {
     fn new(policy: &str) -> Self {
-        let mut world = World::with_text(&[("orders", policy)], "/report");
-        world.core.step(&CatalogStep::RaiseFormat(Format::newest()));
+        let mut core = Core::new(1, bundled());
+        core.step(&CatalogStep::RaiseFormat(Format::newest()));
+        Self::begin(policy, core, None)
+    }
+
+    fn with_link(policy: &str) -> Self {
+        Self::begin(policy, Core::city(1, "berlin", bundled()), Some(Core::city(2, "munich", bundled())))
+    }
+
+    fn begin(policy: &str, home: Core, mut linked: Option<Core>) -> Self {
+        let mut world = World::create(home, &[("orders", policy)], &["/report".to_owned()]);
         world.core.renews = false;
+        if let Some(linked) = &mut linked {
+            world.core.follow(linked);
+            linked.follow(&world.core);
+        }
         world.core.write(&at(), Write::Patch(order::first())).unwrap();
         let began_ms = world.core.now_ms;
-        let mut edge = Edge::new(EDGE, 7, began_ms, bundled());
-        edge.settle(&mut world.core);
-        Self { world, edge, began_ms }
+        let mut play = Self { world, linked, edge: Edge::new(EDGE, 7, began_ms, bundled()), began_ms };
+        play.sync();
+        play
+    }
+
+    fn sync(&mut self) {
+        let Some(linked) = &mut self.linked else { return self.edge.settle(&mut self.world.core) };
+        linked.now_ms = self.world.core.now_ms;
+        self.edge.settle(linked);
+        self.world.core.merge_from(linked, &at());
+        linked.merge_from(&self.world.core, &at());
+        self.edge.settle(linked);
+        assert!(linked.listed().is_empty() && self.world.core.listed().is_empty(), "no edit of these must wait");
+    }
+
+    /// Lets a copy of the edge's folder use up the numbers of its next changes.
+    fn fork(&mut self) {
+        let mut copy = self.edge.copy(8);
+        copy.write(&Address { key: "other".parse().unwrap(), ..at() }, Write::Patch(json!({ "remaining": 1 })))
+            .unwrap();
+        copy.settle(&mut self.world.core);
     }
 
     fn write_offline(&mut self, number: usize, edit: Edit, earlier: usize) {
         self.edge.set_clock(self.began_ms + earlier as u64 * STEP_MS + STEP_MS / 2 + 10 * number as u64);
         let seen = self.edge.view(&at()).unwrap().0.object().unwrap();
-        if let Some(write) = edit.write(&seen.into(), 10 + u32::try_from(number).unwrap()) {
+        if let Some(write) = edit.write(&seen.into(), OWN_NUMBERS + u32::try_from(number).unwrap()) {
             self.edge.write(&at(), write).unwrap();
         }
     }
@@ -152,7 +221,7 @@ impl Play {
         let core = &mut self.world.core;
         core.now_ms = self.began_ms + (number as u64 + 1) * STEP_MS;
         let seen = core.view(&at()).unwrap().0.object().unwrap();
-        if let Some(write) = edit.write(&seen.into(), 100 + u32::try_from(number).unwrap()) {
+        if let Some(write) = edit.write(&seen.into(), OTHERS_NUMBERS + u32::try_from(number).unwrap()) {
             core.write(&at(), write).unwrap();
         }
     }
@@ -185,7 +254,7 @@ impl Play {
     /// Checks that all replicas agree.
     fn outcome(mut self) -> Outcome {
         self.pass_time();
-        self.edge.settle(&mut self.world.core);
+        self.sync();
         self.world.edges[0].settle(&mut self.world.core);
         let shown = self.world.core.view(&at());
         assert_eq!(self.edge.view(&at()), shown);
@@ -206,29 +275,40 @@ impl Case {
         let is_chosen = self.detour.is_chosen();
         let mut play = Play::new(if is_chosen && self.policy == "json" { "lww" } else { self.policy });
         for (number, (edit, earlier)) in self.own.iter().zip(&self.earlier).enumerate() {
-            match is_chosen {
-                true => play.write_offline(number, edit.without_confirmations(), self.others.len()),
-                false if self.policy == STOCK => play.write_offline(number, edit.without_confirmations(), *earlier),
-                false => play.write_offline(number, *edit, *earlier),
-            }
+            let edit = if self.detour.keeps_confirmations(self.policy) { *edit } else { edit.without_confirmations() };
+            play.write_offline(number, edit, if is_chosen { self.others.len() } else { *earlier });
         }
         self.others.iter().enumerate().for_each(|(number, edit)| play.write_at_core(number, *edit));
         play.outcome()
     }
 
     fn by_detour(&self) -> Outcome {
-        let mut play = Play::new(self.policy);
-        for (number, (edit, earlier)) in self.own.iter().zip(&self.earlier).enumerate() {
-            play.write_offline(number, *edit, *earlier);
-        }
-        let epoch_at = match self.detour {
-            Detour::Epoch { after, .. } => Some(after.min(self.others.len())),
-            Detour::TwoEpochs | Detour::EpochAndRetry | Detour::EpochAndApply => Some(self.others.len()),
-            Detour::Retry | Detour::Apply => None,
+        let mut play = match self.detour {
+            Detour::Link { .. } => Play::with_link(self.policy),
+            _ => Play::new(self.policy),
         };
+        let base = play.world.core.etag(&at());
+        if self.detour == Detour::Fork {
+            play.fork();
+        }
+        if !matches!(self.detour, Detour::Base { .. }) {
+            for (number, (edit, earlier)) in self.own.iter().zip(&self.earlier).enumerate() {
+                play.write_offline(number, *edit, *earlier);
+            }
+        }
         for number in 0..=self.others.len() {
-            if epoch_at == Some(number) {
-                play.begin_epoch();
+            let is_due = |after: usize| after.min(self.others.len()) == number;
+            match self.detour {
+                Detour::Epoch { after, .. } | Detour::Link { after } | Detour::Base { after } if is_due(after) => {
+                    play.begin_epoch();
+                }
+                Detour::TwoEpochs | Detour::EpochAndRetry | Detour::EpochAndApply if is_due(usize::MAX) => {
+                    play.begin_epoch()
+                }
+                Detour::UndoneDelete { after, .. } if is_due(after) => {
+                    play.world.core.delete_and_undelete(&at()).unwrap()
+                }
+                _ => {}
             }
             if let Some(edit) = self.others.get(number) {
                 play.write_at_core(number, *edit);
@@ -236,8 +316,13 @@ impl Case {
         }
         play.pass_time();
         match self.detour {
-            Detour::Epoch { pulls_first: true, .. } => play.pull(),
-            Detour::Epoch { pulls_first: false, .. } => {}
+            Detour::Epoch { pulls_first: true, .. } | Detour::UndoneDelete { pulls_first: true, .. } => play.pull(),
+            Detour::Epoch { .. } | Detour::UndoneDelete { .. } | Detour::Fork | Detour::Link { .. } => {}
+            Detour::Base { .. } => {
+                if let Some(write) = self.own[0].write(&order::first(), OWN_NUMBERS) {
+                    play.world.core.write_on(&at(), write, base).unwrap();
+                }
+            }
             Detour::TwoEpochs => {
                 play.rebase();
                 play.begin_epoch();
@@ -254,7 +339,7 @@ impl Case {
                 return play.outcome();
             }
         }
-        play.edge.settle(&mut play.world.core);
+        play.sync();
         assert_eq!(play.edge.stranded(), Vec::<String>::new(), "no edit of these must wait");
         play.outcome()
     }
@@ -267,12 +352,29 @@ impl Case {
             (true, _) if self.removes_contested() => {}
             (false, _) if self.removes_contested() => assert_eq!(detour.outline(), direct.outline()),
             (true, _) | (false, STOCK) => assert_eq!(detour.shown(), direct.shown()),
+            (false, policy) if self.copy_meets_replaced_value() => {
+                assert!(policy == "json" || detour.shown() == direct.shown(), "{}\n{}", detour.shown(), direct.shown());
+                assert_eq!(detour.outline(), direct.outline());
+                for (path, values) in &direct.conflicts {
+                    assert!(values.is_subset(&detour.conflicts[path]), "{path}: {:?}", detour.conflicts);
+                }
+            }
             // The ids of operations choose the winner, and an epoch loses them.
             (false, "json") => assert_eq!(detour.with_candidates(), direct.with_candidates()),
             (false, _) => {
                 assert_eq!((detour.shown(), detour.with_candidates()), (direct.shown(), direct.with_candidates()))
             }
         }
+    }
+
+    /// A linked cluster's write is copied to the start of the epoch. A value that it contests there stays a candidate, even if others have
+    /// replaced that value since.
+    fn copy_meets_replaced_value(&self) -> bool {
+        let Detour::Link { after } = self.detour else { return false };
+        let (before, since) = self.others.split_at(after.min(self.others.len()));
+        let has = |edits: &[Edit], own: &Edit| edits.iter().any(|other| other.action == own.action);
+        let is_removed = |own: &Edit| since.iter().any(|other| other.action.removes(own.action));
+        self.own.iter().any(|own| has(before, own) && (has(since, own) || is_removed(own)))
     }
 
     /// Whether both sides write one value, and the edge then removes it.
@@ -292,7 +394,7 @@ fn config() -> ProptestConfig {
     let config = ProptestConfig::default();
     let is_chosen = |name: &str| std::env::var_os(name).is_some();
     ProptestConfig {
-        cases: if is_chosen("PROPTEST_CASES") { config.cases } else { 400 },
+        cases: if is_chosen("PROPTEST_CASES") { config.cases } else { 500 },
         rng_seed: if is_chosen("PROPTEST_RNG_SEED") { config.rng_seed } else { RngSeed::Fixed(17) },
         ..config
     }

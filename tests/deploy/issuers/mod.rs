@@ -1,6 +1,8 @@
 //! Users who sign in at an identity provider.
 
+mod decisions;
 mod edges;
+mod late_writes;
 pub(crate) mod provider;
 mod refused;
 pub(crate) mod rules;

@@ -12,19 +12,19 @@ use super::{Guarded, contains, start, users};
 
 const LIST: &str = "/v1/stranded-documents";
 
-fn list(core: &Guarded, token: &str) -> Vec<Value> {
+pub(super) fn list(core: &Guarded, token: &str) -> Vec<Value> {
     let page = core.send(core.request("GET", LIST, Some(token)));
     page["stranded"].as_array().unwrap_or_else(|| panic!("{page}")).clone()
 }
 
 /// The path of the only entry.
-fn await_entry(core: &Guarded, token: &str) -> String {
+pub(super) fn await_entry(core: &Guarded, token: &str) -> String {
     let entries = until("the entry", || Some(list(core, token)).filter(|entries| !entries.is_empty()));
     assert_eq!(entries.len(), 1, "{entries:?}");
     format!("{LIST}/{}", entries[0]["id"].as_str().unwrap())
 }
 
-fn await_no_stranded(edge: &blocking::Edge) {
+pub(super) fn await_no_stranded(edge: &blocking::Edge) {
     edge.inner().set_online(true);
     until("the device to drop its entry", || {
         edge.sync_now().ok().filter(|status| status.stranded + status.unsent == 0)
@@ -120,10 +120,13 @@ fn the_office_sees_newer_values_and_a_deleted_order_returns_with_them() {
         sync(&edge);
         let entry = await_entry(&core, &office);
         let show = || core.operator(&["stranded", "show", entry.rsplit('/').next().unwrap()]).unwrap();
-        contains(show(), r#"since: {"hours":5}"#);
-        contains(core.text("/console/page?page=waiting", &office), "Others have written these values since");
+        contains(show(), "/hours: 5 -> 2");
+        contains(
+            core.text("/console/page?page=waiting", &office),
+            "Applying it changes the present document like this",
+        );
         core.operator(&["delete", "orders", key]).unwrap();
-        contains(show(), "does not exist now");
+        contains(show(), "applying creates orders/");
         assert_eq!(core.ask("POST", &format!("{entry}/apply"), Some(&office)).0, 204);
         assert_eq!(stored(&core, "orders", key), json!({ "to": "bob", "hours": 2, "note": "dog" }));
     }

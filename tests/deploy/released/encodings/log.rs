@@ -32,8 +32,8 @@ pub(super) fn cases() -> Vec<Case> {
     let mut cases = vec![
         record("no-additions", Effect::Nothing.into()),
         record("documents/signature-and-marks", write(Vec::new()).into()),
-        record("documents/consuming", write(vec![LinkNote::consuming(WORK_ID)]).into()),
-        Case::cbor("note/consuming", &LinkNote::consuming(WORK_ID)),
+        record("documents/consuming", write(vec![LinkNote::deciding(WORK_ID, None)]).into()),
+        Case::cbor("note/consuming", &LinkNote::deciding(WORK_ID, None)),
         Case::cbor("row/version", &version_row()),
     ];
     for (name, step) in steps() {

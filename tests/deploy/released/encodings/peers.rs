@@ -58,7 +58,7 @@ fn writes() -> Vec<Case> {
     };
     let request = TransactionRequest::Visit(Arc::new(visit));
     let visit = |scope, consumes| PeerCall::Transaction {
-        sender: TransactionSender { scope, consumes },
+        sender: TransactionSender { scope, consumes, decider: None },
         request: request.clone(),
     };
     let write = |authority| PeerCall::Write { authority, at: address("1"), request: delete() };

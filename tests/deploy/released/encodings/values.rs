@@ -56,7 +56,7 @@ pub(super) fn file_store() -> FileStore {
 
 /// A transaction with each kind of base and of edit.
 pub(super) fn refused_work() -> RefusedWork {
-    let write = |key, base, edit| RefusedWrite { at: address(key), base, edit, is_create_only: false };
+    let write = |key, base, edit| RefusedWrite { at: address(key), base, edit, is_create_only: false, cursor: None };
     let splice = Bytes::from_static(br#"{"splice":[]}"#);
     let writes = vec![
         RefusedWrite { is_create_only: true, ..write("1", Base::None, Edit::Put(view(r#"{"price":1}"#))) },

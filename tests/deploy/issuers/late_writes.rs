@@ -1,0 +1,106 @@
+//! Forms whose documents have left an edge's selector, and forms that repeat values which a write rule protects.
+
+use serde_json::{Value, json};
+use skerry_edge::{Action, Address, ProblemKind, Transaction, Write, WriteRequest};
+
+use super::refused::{await_entry, await_no_stranded};
+use super::rules::{judging, stored};
+use super::selected_edges::{await_keys, open, patch, reassign, sync};
+use super::selectors::{RIGHTS, put};
+use super::{contains, start};
+
+fn order(key: &str) -> Address {
+    Address::new("orders", key).unwrap()
+}
+
+fn whole(value: &Value) -> Write {
+    Write::Put(value.as_object().unwrap().clone())
+}
+
+#[test]
+fn a_stale_form_doubles_nothing_and_its_fields_can_be_chosen() {
+    let (core, provider) = start(1, &RIGHTS);
+    let office = core.token("office", "write");
+    let form = json!({ "to": "ann", "lines": ["valve", "pipe"], "hours": 2 });
+    put(&core, "orders", "1", &json!({ "to": "ann", "lines": ["valve"], "hours": 1 }));
+    let edge = open(&core, "ann", &provider.token(json!({})));
+    let base = edge.get(order("1")).unwrap().stamp.etag;
+    patch(&edge, "1", json!({ "to": "office" })).unwrap();
+    await_keys(&edge, &[]);
+    sync(&edge);
+
+    let based = WriteRequest { base: Some(base), ..WriteRequest::new(whole(&form)) };
+    contains(edge.write(order("1"), based).unwrap_err().detail, "has left the selectors");
+    edge.write(order("1"), whole(&form)).unwrap();
+    sync(&edge);
+    let handed_in = json!({ "to": "office", "lines": ["valve"], "hours": 1 });
+    assert_eq!(stored(&core, "orders", "1"), handed_in);
+    let entry = await_entry(&core, &office);
+    assert_eq!(core.send(core.request("GET", &entry, Some(&office)))["claim"]["writes"][0]["value"], form);
+
+    let id = entry.rsplit('/').next().unwrap();
+    contains(core.operator(&["stranded", "apply", id]).unwrap_err(), "choose its fields");
+    contains(core.operator(&["stranded", "apply", id, "--field", "/line"]).unwrap_err(), "names no field");
+    contains(core.operator(&["stranded", "show", id]).unwrap(), "/hours: 1 -> 2");
+    contains(core.text("/console/page?page=waiting", &office), "Choose fields");
+    assert_eq!(stored(&core, "orders", "1"), handed_in);
+    core.operator(&["stranded", "apply", id, "--field", "/lines"]).unwrap();
+    assert_eq!(stored(&core, "orders", "1"), json!({ "to": "office", "lines": ["valve", "pipe"], "hours": 1 }));
+    await_no_stranded(&edge);
+}
+
+#[test]
+fn concurrent_creations_under_a_selector_merge() {
+    let (core, provider) = start(1, &RIGHTS);
+    let edge = open(&core, "ann", &provider.token(json!({})));
+    edge.inner().set_online(false);
+    edge.write(order("1"), whole(&json!({ "to": "ann", "hours": 2 }))).unwrap();
+    put(&core, "orders", "1", &json!({ "to": "ann", "price": 9 }));
+    await_no_stranded(&edge);
+    assert_eq!(stored(&core, "orders", "1"), json!({ "to": "ann", "hours": 2, "price": 9 }));
+}
+
+#[test]
+fn a_refused_transaction_strands_no_change_of_an_order_that_is_handed_in() {
+    let (core, provider) = start(1, &RIGHTS);
+    for key in ["lost", "other", "kept"] {
+        put(&core, "orders", key, &json!({ "to": "ann" }));
+    }
+    let edge = open(&core, "ann", &provider.token(json!({})));
+    edge.inner().set_online(false);
+    let pay = |key| (order(key), Action::Write(Write::Patch(json!({ "paid": true })).into()));
+    edge.transact(Transaction::new(vec![pay("lost"), pay("other")]).unwrap(), None).unwrap();
+    patch(&edge, "kept", json!({ "hours": 2 })).unwrap();
+    patch(&edge, "kept", json!({ "to": "office" })).unwrap();
+    reassign(&core, "lost", "bob");
+    sync(&edge);
+    assert_eq!(stored(&core, "orders", "kept"), json!({ "to": "office", "hours": 2 }));
+    assert_eq!(stored(&core, "orders", "other"), json!({ "to": "ann" }));
+}
+
+#[test]
+fn a_patch_that_repeats_a_protected_value_counts_without_it() {
+    let (core, provider) = judging(1, &RIGHTS);
+    put(&core, "orders", "1", &json!({ "to": "ann", "price": 100 }));
+    let edge = open(&core, "ann", &provider.token(json!({})));
+    edge.inner().set_online(false);
+    core.operator(&["put", "orders", "1", r#"{"price": 120}"#, "--patch"]).unwrap();
+    patch(&edge, "1", json!({ "price": 100, "hours": 2 })).unwrap();
+    await_no_stranded(&edge);
+    let merged = json!({ "to": "ann", "price": 120, "hours": 2 });
+    assert_eq!(stored(&core, "orders", "1"), merged);
+    assert_eq!(Value::from(edge.get(order("1")).unwrap().view.object().unwrap()), merged);
+}
+
+#[test]
+fn a_rule_does_not_blame_a_writer_for_the_template() {
+    let (core, provider) = judging(1, &["--may", "write:offers"]);
+    core.operator(&["collection", "create", "offers", "--policy", "lww", "--template", r#"{"price": 0}"#]).unwrap();
+    core.operator(&["collection", "set-rule", "offers", "rule"]).unwrap();
+    let edge = open(&core, "ann", &provider.token(json!({})));
+    let create = |key, value| edge.write(Address::new("offers", key).unwrap(), Write::Patch(value));
+    create("1", json!({ "hours": 2 })).unwrap();
+    assert_eq!(create("2", json!({ "price": 5 })).unwrap_err().kind, ProblemKind::Refused);
+    await_no_stranded(&edge);
+    assert_eq!(stored(&core, "offers", "1"), json!({ "hours": 2, "price": 0 }));
+}

@@ -249,7 +249,8 @@ test("the field-service app in Chromium", async (t) => {
     await fay.shows("refused", /^$/);
   });
 
-  await step("accepted work counts once, and leaves both lists", async () => {
+  await step("accepted work has the effect of its preview, counts once, and leaves both lists", async () => {
+    await dee.shows("refused", /If you accept: 1 × valve/);
     await dee.submit("Work that arrived too late", "Accept");
     await dee.shows("refused", /^$/);
     await ann.shows("own-refused", /^$/);
@@ -344,6 +345,26 @@ test("the field-service app in Chromium", async (t) => {
     return core.call(method, path, body, { authorization: `Bearer ${await response.text()}` });
   }
 
+  await step("a stale form keeps its input", async () => {
+    await bo.page.reload();
+    await bo.shows("orders", /Boiler/);
+    const note = () => bo.page.$eval("#order-7c1e [name=note]", (input) => input.value);
+    await bo.page.type("#order-7c1e [name=note]", "drips");
+    await dee.submit(BOILER, "Assign", { to: "assignee=cy" });
+    await bo.shows("order-7c1e", /has left your device\. Tell/);
+    await bo.submit(BOILER, "Add note");
+    await bo.shows("order-7c1e", /Not saved/);
+    assert.equal(await note(), "drips");
+    await dee.submit(BOILER, "Assign", { to: "assignee=bo" });
+    await bo.shows("order-7c1e", /^(?!.*Dismiss)/);
+    await bo.submit(BOILER, "Add note");
+    await dee.shows("order-7c1e", /Bo: drips/);
+    assert.equal(await note(), "");
+    await dee.submit(BOILER, "Assign", { to: "assignee=cy" });
+    await bo.shows("order-7c1e", /^$/);
+    await dee.submit(BOILER, "Assign", { to: "assignee=bo" });
+    await bo.shows("order-7c1e", /Boiler/);
+  });
   await step("a technician cannot make an order expire", async () => {
     await bo.submit(PUMP, "File away");
     await bo.shows("orders", /Pump at the fish market closed, €180\.00, for team north.*Only the office.*Tap at the quay/);

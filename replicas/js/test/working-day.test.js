@@ -60,6 +60,7 @@ for (const seed of seeds) {
     // A day without these would prove little.
     assert.ok(ledger.actions.size >= ACTIONS_MIN, "too few actions");
     for (const what of ["refusals by the rule at once", "entries applied", "counts of all parts", "photos read"]) assert.ok(counts[what], `no ${what}`);
+    for (const what of ["saved orders", "saved reports", "saves applied", "saves without a base decided"]) assert.ok(counts[what], `no ${what}`);
     assert.ok(users.some(({ line }) => line.unauthenticated > 0), "no token has expired");
     for (const { sub, kind } of world.namedTechnicians) {
       const work = await acceptedWork(world, sub);

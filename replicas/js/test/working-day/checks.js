@@ -4,9 +4,10 @@ import assert from "node:assert/strict";
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { byAction, changeOf, idInClaim, writesOf, writeToOrder } from "./entries.js";
+import { byAction, changeOf, idInClaim, strandedActions, writesOf, writeToOrder } from "./entries.js";
 import { PARTS } from "./ledger.js";
 import { checkQueries } from "./queries.js";
+import { checkReports } from "./reports.js";
 import { COMPANIES } from "./world.js";
 
 /** Returns the ids of the actions that still wait for a decision. */
@@ -18,6 +19,7 @@ export async function checkAtRest(world) {
   checkCore(expected, atCore);
   for (const user of world.users) await checkDevice(world, user, atCore);
   await checkPhotos(world, expected.orders);
+  await checkReports(world);
   // The ledger does not know the status.
   await checkQueries(world, Object.entries(expected.orders).map(([key, order]) => ({ ...order, key, status: atCore.orders[key].status })));
   assert.deepEqual(world.ledger.leaks, []);
@@ -33,7 +35,7 @@ async function checkRefusedWork(world, atCore) {
   const isAccountedFor = (key, id) => id in atCore.orders[key].notes || ledger.actions.get(id).decision !== undefined;
   for (const { sub, company, device } of world.technicians) {
     const isOthers = (id) => ledger.actions.get(id).sub !== sub;
-    for (const [id, entry] of byAction(await device.stranded(), (key, id) => isOthers(id) || isAccountedFor(key, id))) {
+    for (const [id, entry] of byAction(await strandedActions(device), (key, id) => isOthers(id) || isAccountedFor(key, id))) {
       const action = ledger.actions.get(id);
       const context = `${sub} lists ${JSON.stringify(entry)} for ${JSON.stringify(action)}`;
       assert.equal(action?.sub, sub, context);

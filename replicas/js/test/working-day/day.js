@@ -2,8 +2,11 @@
 
 import assert from "node:assert/strict";
 import { checkAtRest } from "./checks.js";
+import { isOfReport } from "./entries.js";
+import * as forms from "./forms.js";
 import * as office from "./office.js";
 import { workOvertime } from "./overtime.js";
+import * as reports from "./reports.js";
 import * as technicians from "./technicians.js";
 import { COMPANIES } from "./world.js";
 
@@ -23,12 +26,23 @@ const HALF_DAY = [
   [technicians.expireToken, 3],
   [technicians.changeTeam, 2],
   [technicians.countParts, 10],
+  [forms.saveOrder, 16],
+  [forms.saveDepartedOrder, 1],
   [office.createOrder, 2],
   [office.reassign, 7],
   [office.setPrice, 3],
   [office.closeOrReopen, 2],
   [office.beginEpoch, 1],
   [office.review, 5],
+];
+
+/** Reports begin after the restore, because their ledger does not know what a restore loses. */
+const AFTERNOON = [
+  ...HALF_DAY,
+  [reports.saveReport, 24],
+  [reports.handOver, 3],
+  [reports.saveDepartedReport, 2],
+  [reports.typeIntoLostReport, 1],
 ];
 
 /** So many steps lie between the restore point and the restore. */
@@ -46,9 +60,10 @@ export async function playDay(world, restore) {
   if (restore) await cluster.beginArchive();
   for (const user of world.users) await technicians.sync(world, user);
 
-  const [morning, afternoon] = [0, 1].map(() => random.shuffled(HALF_DAY.flatMap(([step, count]) => Array(count).fill(step))));
+  const [morning, afternoon] = [HALF_DAY, AFTERNOON].map((half) => random.shuffled(half.flatMap(([step, count]) => Array(count).fill(step))));
   addKilledNode(world, random.pick([morning, afternoon]));
   await (restore ? playWithRestore(world, morning, restore) : play(world, morning));
+  for (const user of world.technicians) await reports.createReport(world, user);
   await play(world, afternoon);
   await workOvertime(world);
   await endDay(world);
@@ -98,9 +113,11 @@ async function endDay(world) {
   await comeToRest(world);
   for (const company of COMPANIES) {
     for (const entry of await world.refusedAtCore(company)) await office.decide(world, company, entry, "applied");
+    await reports.acceptRefusedSaves(world, company);
   }
   await comeToRest(world);
   for (const id of await checkAtRest(world)) assert.ok(world.exposedToRestore.has(id), `${id} still waits`);
+  for (const { sub, device } of world.technicians) assert.deepEqual((await device.stranded()).filter(isOfReport), [], sub);
 }
 
 /** The first round delivers all work, and the second brings it to the other devices. */

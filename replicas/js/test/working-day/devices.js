@@ -103,9 +103,12 @@ export class NativeDevice {
 
   write(writes, idempotencyKey) {
     const headers = { "idempotency-key": idempotencyKey };
-    const [{ patch, value, ifMatch }] = writes;
+    const [{ patch, put, value, ifMatch, base }] = writes;
     if (writes.length === 1 && patch) {
       return this.#call("PATCH", documentPath(...patch.split("/")), value, { ...headers, "if-match": `"${ifMatch}"` });
+    }
+    if (writes.length === 1 && put) {
+      return this.#call("PUT", `${documentPath(...put.split("/"))}${base ? `?base=${encodeURIComponent(base)}` : ""}`, value, headers);
     }
     const write = writes.map(({ ifMatch, ...rest }) => ({ ...rest, if_match: ifMatch }));
     return this.#call("POST", "/v1/transactions", { write }, headers);

@@ -1,5 +1,5 @@
 // Finds the action in an entry of refused work. Each action adds a note under its id to its order.
-// An edge that has reapplied a patch lists it as the whole order, which also has the notes of earlier actions.
+// A saved form is listed as the whole order, which also has the notes of earlier actions. So is a patch that an edge has reapplied.
 
 import assert from "node:assert/strict";
 
@@ -8,6 +8,11 @@ export function changeOf({ id, part, photo, status }, total) {
   if (part) return { parts: { [part]: total } };
   return photo ? { photos: { [id]: photo } } : { status };
 }
+
+/** For an entry on a device or at the core. reports.js checks these entries, and checks.js all others. */
+export const isOfReport = ({ collection }) => collection === "reports";
+
+export const strandedActions = async (device) => (await device.stranded()).filter((entry) => !isOfReport(entry));
 
 /** The writes of an entry on a device. */
 export const writesOf = (entry) => entry.transaction ?? [entry];

@@ -13,7 +13,7 @@ const MARKER_DIGITS = 10;
 export class Ledger {
   /** By `sub`: `{ sub, company, role, team, teamsOfTokens }`. An earlier token stays valid after a change of the team. */
   people = new Map();
-  /** By key: `{ key, fields, readers, takenFrom, wasClosed }`. `fields` are those that only the office writes. */
+  /** By key: `{ key, fields, readers, takenFrom, wasClosed, hadEpoch }`. `fields` are those that only the office writes. */
   orders = new Map();
   /** The writes that a device has acknowledged, by id: `{ id, sub, key, part, count, status, photo, decision }`. */
   actions = new Map();
@@ -21,6 +21,7 @@ export class Ledger {
   photos = new Map();
   /** Sentences about markers that somebody has got without a right. */
   leaks = [];
+  #wasRestored = false;
 
   addPerson(person) {
     this.people.set(person.sub, { ...person, teamsOfTokens: new Set(person.team && [person.team]) });
@@ -45,6 +46,10 @@ export class Ledger {
     this.orders.get(key).wasClosed = true;
   }
 
+  noteEpoch(key) {
+    this.orders.get(key).hadEpoch = true;
+  }
+
   addAction(action) {
     this.actions.set(action.id, action);
     if (action.status === "closed") this.noteClosed(action.key);
@@ -67,6 +72,7 @@ export class Ledger {
     const saved = [...this.orders.values()].map((order) => [order, order.fields]);
     return () => {
       for (const [order, fields] of saved) order.fields = fields;
+      this.#wasRestored = true;
       this.#noteReaders();
     };
   }
@@ -92,6 +98,12 @@ export class Ledger {
   mayBeRefused({ sub, key }) {
     const { takenFrom, wasClosed } = this.orders.get(key);
     return wasClosed || takenFrom.has(sub);
+  }
+
+  /** Whether a device may have lost the version that a form shows. Unsent changes get new versions when they are reapplied. */
+  mayLackBase(sub, { key, state }) {
+    const { takenFrom, hadEpoch } = this.orders.get(key);
+    return state === "provisional" || takenFrom.has(sub) || hadEpoch || this.#wasRestored;
   }
 
   /** The orders without their status, and the stock. Each action counts once, unless it was given up or is in `waiting`. */

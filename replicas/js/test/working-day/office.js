@@ -44,6 +44,7 @@ export async function beginEpoch(world) {
   // Each epoch has its own URL for Automerge clients.
   const epoch = async () => (await world.office(fields.company, "GET", path)).headers.get("skerry-automerge-url");
   const first = await epoch();
+  world.ledger.noteEpoch(key);
   for (let number = 0; number < PLANS; number++) {
     await world.officeMust(fields.company, "PATCH", path, { plan: String(number).repeat(PLAN_BYTES) });
   }

@@ -2,7 +2,9 @@
 // before it expires. These last steps bring about everything that a day must have.
 
 import { until } from "../support/index.js";
+import * as forms from "./forms.js";
 import * as office from "./office.js";
+import * as reports from "./reports.js";
 import * as technicians from "./technicians.js";
 
 export const ACTIONS_MIN = 100;
@@ -12,6 +14,7 @@ const EXPIRY_PATIENCE_MS = 60_000;
 
 export async function workOvertime(world) {
   const { ledger, counts } = world;
+  await saveStaleForms(world);
   const orders = [];
   for (const user of world.technicians) {
     orders.push(await office.createOrder(world, user.company, { assignee: user.sub }));
@@ -21,6 +24,7 @@ export async function workOvertime(world) {
   for (const user of world.namedTechnicians) await workOfflineAndCrash(world, user);
   await technicians.takePhoto(world);
   await repeat(world, technicians.tryForbidden, () => counts["refusals by the rule at once"]);
+  await repeat(world, forms.saveOrder, () => counts["saved orders"]);
   await repeat(world, technicians.useParts, () => ledger.actions.size >= ACTIONS_MIN);
   if (!world.users.some(({ line }) => line.unauthenticated > 0)) await useExpiredToken(world);
   if (!counts["entries applied"]) await workOnLostOrder(world, orders[0]);
@@ -28,6 +32,11 @@ export async function workOvertime(world) {
 
 async function repeat(world, step, isDone) {
   for (let count = 0; count < STEPS_MAX && !isDone(); count++) await step(world);
+}
+
+async function saveStaleForms(world) {
+  for (const hasBase of [true, false]) await forms.saveDepartedOrder(world, hasBase);
+  for (const story of reports.STORIES) await reports.saveDepartedReport(world, story);
 }
 
 async function workOfflineAndCrash(world, user) {

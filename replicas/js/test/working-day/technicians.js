@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { documentPath, until } from "../support/index.js";
-import { changeOf, idInPatch } from "./entries.js";
+import { changeOf, idInPatch, strandedActions } from "./entries.js";
 import { PARTS, STOCK_AT_DAWN } from "./ledger.js";
 import { TEAMS } from "./world.js";
 
@@ -132,7 +132,7 @@ export async function withdrawRefused(world) {
 /** The oldest entry of a technician who has one. */
 async function pickRefused(world) {
   for (const user of world.random.shuffled(world.technicians)) {
-    const [entry] = await user.device.stranded();
+    const [entry] = await strandedActions(user.device);
     if (entry) return { user, entry };
   }
   return {};

@@ -1,14 +1,16 @@
 // The processes and people of one day, set up with the script of the example.
 
 import assert from "node:assert/strict";
-import { setUp } from "../../examples/field-service/scripts/set-up.js";
+import { RIGHTS, setUp } from "../../examples/field-service/scripts/set-up.js";
 import { until } from "../support/index.js";
 import { startProvider } from "../support/issuer.js";
 import { Cluster } from "./cluster.js";
+import { isOfReport } from "./entries.js";
 import { createDevice, NAMED_KINDS } from "./kinds.js";
 import { Ledger, PARTS, STOCK_AT_DAWN } from "./ledger.js";
 import { Line } from "./line.js";
 import { Random } from "./random.js";
+import { ReportLedger } from "./report-ledger.js";
 import { serveDevicePage } from "./tab.js";
 
 export const COMPANIES = ["harbour", "summit"];
@@ -19,10 +21,15 @@ const DISPATCHERS = { harbour: "dee", summit: "fay" };
 /** The kind of device that a technician has if SKERRY_DEVICES names it. */
 const OPTIONAL_KINDS = { bo: "browser", cy: "python", eli: "kotlin", gus: "arm" };
 const TOKEN_SECONDS = 3600;
+const REPORT_RIGHTS = ["write:reports:company={company},assignee={sub}", "write:reports:company={dispatches}"];
 
 export class World {
   ledger = new Ledger();
-  /** Each user has `{ sub, company, kind, device, line, received }`. `received` has the keys in responses. */
+  reportLedger = new ReportLedger();
+  /**
+   * Each user has `{ sub, company, kind, device, line, received, forms }`. `received` has the keys in responses.
+   * `forms` has the document in the open form of each collection.
+   */
   technicians = [];
   /** A dispatcher who only reads, on a device with all orders and vans of one company. */
   observer;
@@ -47,6 +54,7 @@ export class World {
     this.cluster = await Cluster.start(owner, this.#pageUrl ? [this.#pageUrl] : []);
     this.#provider = await startProvider(owner, "field-service");
     await setUp(this.cluster.node, plugin, this.#provider.issuer);
+    await this.#setUpReports();
 
     for (const company of COMPANIES) {
       this.ledger.addPerson({ sub: DISPATCHERS[company], company, role: "dispatcher" });
@@ -115,8 +123,13 @@ export class World {
     return response.body;
   }
 
-  /** The refused work that the core lists for a company's dispatcher, the oldest first. */
+  /** The refused actions that the core lists for a company's dispatcher, the oldest first. */
   async refusedAtCore(company) {
+    return (await this.allRefusedAtCore(company)).filter((entry) => !isOfReport(entry));
+  }
+
+  /** Also has the refused saves of reports. */
+  async allRefusedAtCore(company) {
     const entries = [];
     let after;
     do {
@@ -144,8 +157,17 @@ export class World {
     return histories;
   }
 
+  /** The example has no such collection. reports.js says why the day needs one. */
+  async #setUpReports() {
+    const { node } = this.cluster;
+    const { issuer } = this.#provider;
+    await node.must("PUT", "/v1/collections/reports", { policy: "json", text: ["/notes"] });
+    await node.must("PUT", "/v1/collections/reports/indexes/by-assignee", { fields: ["company", "assignee"] });
+    await node.must("PUT", "/v1/issuers/app", { issuer, jwks: `${issuer}/keys`, audience: "field-service", may: [...RIGHTS, ...REPORT_RIGHTS] });
+  }
+
   async #createUser(owner, sub, kind) {
-    const user = { sub, company: this.ledger.people.get(sub).company, kind, received: new Set() };
+    const user = { sub, company: this.ledger.people.get(sub).company, kind, received: new Set(), forms: {} };
     const inspect = (text) => this.ledger.inspect(sub, "a response", text).forEach((key) => user.received.add(key));
     user.line = await Line.open(owner, this.cluster.nodes.map(({ url }) => url), inspect);
     const issue = (seconds) => this.token(sub, seconds);

@@ -3,7 +3,7 @@
 import { PEOPLE } from "../people.js";
 
 /** Each user gets all these rights, filled with the claims of the token. A right whose claim is missing gives nothing. */
-const RIGHTS = [
+export const RIGHTS = [
   "write:orders:company={company},assignee={sub}",
   "write:orders:company={company},team={teams}",
   "write:stock/{company}/{sub}/",
@@ -57,6 +57,8 @@ export async function setUp(core, plugin, issuer) {
   await call(core, "PUT", "plugins/orders", plugin);
   await call(core, "PUT", "collections/orders", { policy: "plugin:orders" });
   await call(core, "PUT", "collections/orders/rule", { plugin: "orders" });
+  // Otherwise the next technician of an order could discard the refused work of a colleague.
+  await call(core, "PUT", "collections/orders/reviewers", { role: "dispatcher" });
   await call(core, "PUT", "collections/orders/schema", ORDER_SCHEMA);
   await call(core, "PUT", "collections/orders/indexes/by-assignee", { fields: ["company", "assignee"] });
   await call(core, "PUT", "collections/orders/indexes/by-team", { fields: ["company", "team"] });

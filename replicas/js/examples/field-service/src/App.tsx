@@ -5,7 +5,7 @@ import { useLive } from "@skerry/edge/react";
 import { Dashboard } from "./Dashboard";
 import { edge, setOnline, signOut, user } from "./device";
 import { Form } from "./Form";
-import { NewOrder, OrderCard } from "./Orders";
+import { NewOrder, OrderList } from "./Orders";
 import { Questions } from "./Questions";
 import { OwnRefusedWork, RefusedWork } from "./RefusedWork";
 import { Search } from "./Search";
@@ -24,10 +24,7 @@ export function App() {
       {error && <p role="alert">{error.message}</p>}
       <Search />
       <main>
-        <div id="orders">
-          {work.orders.length === 0 && <section>You have no orders.</section>}
-          {work.orders.map(({ key, order }) => <OrderCard key={key} id={key} order={order} van={ownStock} />)}
-        </div>
+        <OrderList listed={work.orders} van={ownStock} />
         <div>
           <OwnRefusedWork />
           {user.role === "dispatcher" && <Questions />}

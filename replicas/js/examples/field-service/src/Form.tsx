@@ -1,4 +1,5 @@
-// A row of controls for one kind of write. It is disabled while the write runs, and says why the write was refused.
+// A row of controls for one kind of write. It is disabled while the write runs.
+// If the write is refused, the row says why and keeps its input.
 
 import { SkerryError } from "@skerry/edge";
 import { useState, type ReactNode } from "react";
@@ -17,8 +18,7 @@ export function Form({ run, children }: Props) {
     const values = Object.fromEntries(Array.from(new FormData(form, button), ([name, value]) => [name, String(value)]));
     setRunning(true);
     setFailure("");
-    await run(values).catch((error: Error) => setFailure(sentence(error)));
-    form.reset();
+    await run(values).then(() => form.reset(), (error: Error) => setFailure(sentence(error)));
     setRunning(false);
   }
 
@@ -41,6 +41,7 @@ export function Form({ run, children }: Props) {
 function sentence(error: Error): string {
   const type = error instanceof SkerryError ? error.type : undefined;
   if (type === "not-allowed") return "Only the office can make this change.";
+  if (type === "unknown-base") return "Not saved: this order has left your device, or has changed. Your input is still here.";
   if (type === "unsent-work") return "Some of your work is still waiting for the office.";
   if (type === "disk-full") return "This device has no space left.";
   // A batch names the refused document before the sentence.

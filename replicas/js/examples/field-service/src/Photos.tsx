@@ -1,19 +1,31 @@
 // The photos of an order. The order has only their names, so it reaches other devices before its photos do.
 
-import { attach, type SkerryError } from "@skerry/edge";
+import { attach, type MergePatch, type SkerryError } from "@skerry/edge";
 import { useAttachment } from "@skerry/edge/react";
 import { useRef } from "react";
 import { orders, type Order } from "./device";
 import { Form } from "./Form";
 
-export function Photos({ id, photos = {} }: { id: string; photos: Order["photos"] }) {
+interface Props {
+  id: string;
+  photos: Order["photos"];
+  save: (patch: MergePatch<Order>) => Promise<unknown>;
+}
+
+export function Photos({ id, photos = {}, save }: Props) {
   const input = useRef<HTMLInputElement>(null);
 
   async function add() {
     const file = input.current?.files?.[0];
     if (!file) return;
     const name = await attach(orders, id, file);
-    await orders.patch(id, { photos: { [crypto.randomUUID()]: name } });
+    await save({ photos: { [crypto.randomUUID()]: name } });
+  }
+
+  /** The input still has a refused photo, and would not report the same file again. */
+  function choose() {
+    input.current?.form?.reset();
+    input.current?.click();
   }
 
   return (
@@ -22,7 +34,7 @@ export function Photos({ id, photos = {} }: { id: string; photos: Order["photos"
         {Object.entries(photos).map(([key, name]) => <Photo key={key} id={id} name={name} />)}
       </div>
       <input ref={input} type="file" accept="image/*" capture="environment" hidden onChange={({ target }) => target.form?.requestSubmit()} />
-      <button type="button" onClick={() => input.current?.click()}>Take photo</button>
+      <button type="button" onClick={choose}>Take photo</button>
     </Form>
   );
 }

@@ -22,6 +22,13 @@ interface ClaimedWrite extends Pick<StrandedChange, "collection" | "key" | "want
   value: JsonObject | null;
 }
 
+/** What applying would do to one document now. */
+interface PreviewedWrite {
+  collection: string;
+  present: JsonObject | null;
+  effect: { kind: "written"; value: JsonObject } | { kind: "refused"; detail: string } | { kind: "unchanged" | "deleted" | "operated" };
+}
+
 /** For everybody: the refused work of this device. */
 export function OwnRefusedWork() {
   const stranded = useLive(edge.stranded);
@@ -75,6 +82,8 @@ export function RefusedWork({ orders }: { orders: Work["orders"] }) {
     return `Van of ${nameOf(technician)}: ${typeof count === "number" ? count : JSON.stringify(wanted)} × ${part}`;
   }
 
+  const etagsOf = (writes: ClaimedWrite[]) => writes.map(({ key }) => orders.find((listed) => listed.key === key)?.etag).join();
+
   if (entries.length === 0) return null;
   return (
     <section id="refused" className="warning">
@@ -84,6 +93,7 @@ export function RefusedWork({ orders }: { orders: Work["orders"] }) {
           <p>
             {nameOf(claim.writer.replace(/^app:/, ""))} reports
             {claim.writes.map((write, index) => <small key={index}>{describe(write)}</small>)}
+            <Preview id={id} etags={etagsOf(claim.writes)} />
           </p>
           <button name="choice" value="apply" className="action">Accept</button>
           <button name="choice" value="discard">Reject</button>
@@ -91,6 +101,29 @@ export function RefusedWork({ orders }: { orders: Work["orders"] }) {
       ))}
     </section>
   );
+}
+
+/** The order may have changed since the technician saw it. The core is asked again whenever `etags` changes. */
+function Preview({ id, etags }: { id: string; etags: string }) {
+  const [writes, setWrites] = useState<PreviewedWrite[]>([]);
+  useEffect(() => {
+    let isLatest = true;
+    preview(id).then((read) => isLatest && setWrites(read), () => isLatest && setWrites([]));
+    return () => void (isLatest = false);
+  }, [id, etags]);
+
+  return writes.filter(({ collection }) => collection === "orders").map((write, index) => <small key={index}>{outcome(write)}</small>);
+}
+
+function outcome({ present, effect }: PreviewedWrite): string {
+  if (effect.kind === "written") return `If you accept: ${differences(present, effect.value).join(", ")}`;
+  if (effect.kind === "refused") return effect.detail;
+  return effect.kind === "deleted" ? "If you accept, the order is deleted." : "If you accept, the order stays as it is.";
+}
+
+async function preview(id: string): Promise<PreviewedWrite[]> {
+  const response = await call("GET", `/${encodeURIComponent(id)}/preview`);
+  return ((await response.json()) as { writes: PreviewedWrite[] }).writes;
 }
 
 /** A page can be empty although more follow: the core leaves out the entries of other companies. */

@@ -24,8 +24,15 @@ export async function takePart(key: string, part: string): Promise<void> {
   }
 }
 
+export interface ShownOrder {
+  key: string;
+  order: Order;
+  /** Forms pass it as their `base`. */
+  etag: string;
+}
+
 export interface Work {
-  orders: { key: string; order: Order }[];
+  orders: ShownOrder[];
   stock: { technician: string; part: string; count: number }[];
 }
 
@@ -55,8 +62,8 @@ async function readTogether(orderKeys: string[], stockKeys: string[]): Promise<W
   const { documents } = await edge.batch([], { read });
   return {
     orders: orderKeys.flatMap((key) => {
-      const order = documents[`orders/${key}`]?.value as Order | undefined;
-      return order ? [{ key, order }] : [];
+      const { value, etag } = documents[`orders/${key}`] ?? {};
+      return value && etag ? [{ key, order: value as Order, etag }] : [];
     }),
     stock: stockKeys.map((key) => {
       const [, technician = "", part = ""] = key.split("/");

@@ -401,13 +401,14 @@ pub(crate) fn added_letters(key: &DocumentKey, document: &View, seen: Option<&Vi
 /// What a stranded change would have added: the document, and the field, item, letter or increment.
 pub(crate) fn added(key: &DocumentKey, fields: &[u8]) -> Vec<(String, Added)> {
     let fields = serde_json::from_slice::<BTreeMap<String, Value>>(fields).unwrap_or_default();
+    if let Some(Value::Array(splices)) = fields.get("splice") {
+        // A run of keystrokes is one stranded change.
+        let letters = splices.iter().filter_map(|splice| splice["insert"].as_str()).flat_map(str::chars);
+        return letters.map(|letter| (format!("{GROWING}/{key}"), Added::Letter(letter))).collect();
+    }
     let added = fields.into_iter().map(|(name, value)| match (&*name, value) {
         ("inc", by) => (format!("{COUNTING}/{key}"), Added::Increment(by.as_u64().unwrap_or_default())),
         ("add", Value::String(item)) => (format!("{COLLECTING}/{key}"), Added::Part(item)),
-        ("splice", splices) => {
-            let letter = splices.pointer("/0/insert").and_then(Value::as_str).and_then(|text| text.chars().next());
-            (format!("{GROWING}/{key}"), Added::Letter(letter.unwrap_or_default()))
-        }
         (_, Value::String(_)) => (format!("{LOADING}/{key}"), Added::Part(name)),
         _ => (format!("{GROWING}/{key}"), Added::Part(name)),
     });

@@ -112,14 +112,12 @@ impl OrderedStore for NarrowedRows<'_> {
     }
 
     fn scan(&self, range: &KeyRange, limit: Limit, direction: Direction) -> Result<Vec<Row>, skerry_store::Error> {
-        let last = self.entries.keys().next_back();
+        // A scan with a limit in bytes reads ahead for `get`, which knows every row.
+        let last = self.entries.keys().next_back().filter(|_| limit == Limit::rows(limit.rows));
         let Some(last) = last.filter(|last| std::ops::RangeBounds::<[u8]>::contains(&range.bounds(), &last[..])) else {
             return self.rows.scan(range, limit, direction);
         };
-        assert!(
-            direction == Direction::Forward && limit == Limit::rows(limit.rows),
-            "pulls read the feed forwards, by rows"
-        );
+        assert!(direction == Direction::Forward, "pulls read the feed forwards");
         let kept = self.entries.range::<[u8], _>(range.bounds()).take(limit.rows);
         let mut found: Vec<_> = kept.map(|(key, row)| (key.clone(), row.clone())).collect();
         if found.len() < limit.rows {

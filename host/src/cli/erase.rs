@@ -126,7 +126,7 @@ impl Erase {
         if !work.is_empty() {
             output.note(&format!("discarded {entries}"));
         }
-        // A discard keeps the content for a while, also the one above.
+        // The core keeps the content of discarded work, including the entries that this command has just discarded.
         if let Some(work) = &work_filter {
             for id in work.discarded().await? {
                 client.delete_decided_content(&id).await?;

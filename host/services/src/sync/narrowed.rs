@@ -112,7 +112,7 @@ impl OrderedStore for NarrowedRows<'_> {
     }
 
     fn scan(&self, range: &KeyRange, limit: Limit, direction: Direction) -> Result<Vec<Row>, skerry_store::Error> {
-        // A scan with a limit in bytes reads ahead for `get`, which knows every row.
+        // Only `ReadAhead` limits a scan in bytes. It answers point reads from the result, so no entry may be left out.
         let last = self.entries.keys().next_back().filter(|_| limit == Limit::rows(limit.rows));
         let Some(last) = last.filter(|last| std::ops::RangeBounds::<[u8]>::contains(&range.bounds(), &last[..])) else {
             return self.rows.scan(range, limit, direction);

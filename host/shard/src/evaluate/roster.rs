@@ -34,8 +34,8 @@ impl Context {
         self.facts_for(collection, self.catalog.links.check_restored(self.timeline).is_err())
     }
 
-    /// The facts for an operation of the core itself, if they differ. Pausing a link lets the edges go on, because each of them
-    /// remembers what it has used. The core has forgotten that.
+    /// The facts for an operation of the core itself, while a linked cluster may bring lost writes. Pausing that link lets the edges go
+    /// on, because each edge remembers the rights that it has used. The restored core has forgotten which rights it has used.
     pub(super) fn facts_for_own_operation(&self, collection: &Collection) -> Option<ClusterFacts> {
         self.catalog.links.may_bring_lost_writes().then(|| self.facts_for(collection, true))
     }

@@ -3,7 +3,8 @@
 use super::*;
 
 fn create(name: &str, policy: &str) -> CatalogStep {
-    let (name, policy) = (name.parse().unwrap(), policy.parse().unwrap());
+    let name = name.parse().unwrap();
+    let policy = policy.parse().unwrap();
     CatalogStep::CreateCollection {
         name,
         policy,
@@ -27,7 +28,8 @@ fn activate_states(digest: u8, world: World, state_version: u32) -> CatalogStep 
 }
 
 fn roll_back(from: u8, to: u8) -> CatalogStep {
-    let (from, to) = (PluginDigest::from_bytes([from; 32]), PluginDigest::from_bytes([to; 32]));
+    let from = PluginDigest::from_bytes([from; 32]);
+    let to = PluginDigest::from_bytes([to; 32]);
     CatalogStep::RollBackPlugin { name: "stock".parse().unwrap(), from, to, reason: None }
 }
 
@@ -46,7 +48,8 @@ fn steps_are_checked() {
     assert!(matches!(catalog.check(&create("items", "json")), Err(Error::CollectionExists { .. })));
     assert!(matches!(catalog.check(&create("goods", "plugin:stock")), Err(Error::NoPlugin(_))));
     let set = |policy: &str| {
-        let (name, policy) = ("items".parse().unwrap(), policy.parse().unwrap());
+        let name = "items".parse().unwrap();
+        let policy = policy.parse().unwrap();
         CatalogStep::SetPolicy { name, policy, settle: false }
     };
     assert!(matches!(catalog.check(&set("strict")), Err(Error::EngineChange { .. })));
@@ -66,7 +69,9 @@ fn node_ids_are_never_used_again() {
     let add = |node| CatalogStep::Members(MemberStep::Add(NodeId::new(node), address(node)));
     let remove = |node| CatalogStep::Members(MemberStep::Remove(NodeId::new(node)));
     let replace = |old, new| {
-        let (old, new, address) = (NodeId::new(old), NodeId::new(new), address(new));
+        let address = address(new);
+        let old = NodeId::new(old);
+        let new = NodeId::new(new);
         CatalogStep::Members(MemberStep::Replace { old, new, address })
     };
     let catalog = Catalog::default().after(&add(4)).after(&remove(4)).after(&replace(3, 5));

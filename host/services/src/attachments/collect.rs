@@ -77,7 +77,8 @@ impl Job for UnusedFiles {
                 self.pass = Some(pass);
                 return Ok(Step::More);
             }
-            let lists_store = self.ended_passes.is_multiple_of(COLLECTIONS_PER_LISTING);
+            let lists_store =
+                self.ended_passes.is_multiple_of(COLLECTIONS_PER_LISTING) || lacks_note(shard, &pass.objects).await?;
             self.ended_passes += 1;
             if lists_store {
                 pass.uploads.sort_unstable();
@@ -86,6 +87,13 @@ impl Job for UnusedFiles {
             pass.failure.map_or(Ok(Step::Done), |problem| Err(problem.into()))
         })
     }
+}
+
+/// Whether the store has uploads of format 16, and no listing since the upgrade has told whether they all have rows.
+async fn lacks_note(shard: &Shard, objects: &FileFolder) -> Answer<bool> {
+    Ok(shard.state.catalog().format >= Format::CUSTODY
+        && read_rows(shard, file_notes::has_unattributed).await?.is_none()
+        && objects.has_old_uploads(shard.id).await?)
 }
 
 struct ErasedFiles {
@@ -283,9 +291,8 @@ impl AttachmentService {
                 }
             }
         }
-        if catalog.format >= Format::CUSTODY
-            && has_unattributed != read_rows(shard, file_notes::has_unattributed).await?
-        {
+        let is_outdated = read_rows(shard, file_notes::has_unattributed).await? == Some(!has_unattributed);
+        if is_outdated || lacks_note(shard, objects).await? {
             self.node.log(shard, RepeatableEffect::NoteFiles(FileNote::Unattributed(has_unattributed))).await?;
         }
         Ok(())

@@ -190,7 +190,9 @@ impl LifecycleService {
             );
         }
         for shard in self.node.shards() {
-            if file_notes::has_unattributed(&shard.state.store()).map_err(|error| storage_problem(&error))? {
+            let noted = file_notes::has_unattributed(&shard.state.store()).map_err(|error| storage_problem(&error))?;
+            // Until the first listing after the upgrade, any upload of format 16 may lack its row.
+            if noted == Some(true) || (noted.is_none() && folder.has_old_uploads(shard.id).await?) {
                 reasons.push(
                     "uploads of release 0.4.0 that no document is known for, until they count as unused".to_owned(),
                 );

@@ -114,8 +114,9 @@ pub fn link_lag(rows: &dyn OrderedStore, cluster: ClusterId, is_incoming: bool) 
     Ok(read::<Option<String>>(rows, &link_key(cluster, is_incoming))?.flatten())
 }
 
-pub fn has_unattributed(rows: &dyn OrderedStore) -> Result<bool, Error> {
-    Ok(read(rows, &key(&[UNATTRIBUTED]))?.unwrap_or(false))
+/// `None` if no listing of the store has met uploads of format 16.
+pub fn has_unattributed(rows: &dyn OrderedStore) -> Result<Option<bool>, Error> {
+    read(rows, &key(&[UNATTRIBUTED]))
 }
 
 #[must_use]

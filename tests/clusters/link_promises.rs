@@ -133,9 +133,15 @@ fn a_transaction_is_held_as_a_whole_and_a_new_home_waits_for_it() {
     put(&urls[1], "scans/1", &json!({ "munich": filling }));
     let writes =
         json!([{ "put": "accounts/ann", "value": account(70) }, { "put": "scans/1", "value": { "berlin": filling } }]);
-    ask("POST", &format!("{}/v1/transactions", urls[0]), &[], &json!({ "write": writes })).ok();
+    let withdraw = |url: &str| {
+        let key = [("idempotency-key", "withdraw")];
+        ask("POST", &format!("{url}/v1/transactions"), &key, &json!({ "write": writes })).status
+    };
+    assert_eq!(withdraw(&urls[0]), 200);
     mesh.heal();
     until("both holds", || (replica(&urls[1], "berlin")["link"]["held"] == 2).then_some(()));
+    // Munich has the response, but would lose the write with Berlin.
+    assert_eq!(withdraw(&urls[1]), 503);
     assert_eq!(read(&urls[1], "accounts", "ann"), Some(account(100)));
 
     until("the hand-over", || mesh.cities[0].cli(&["collection", "set-home", "accounts", "munich"]).ok());
@@ -146,6 +152,7 @@ fn a_transaction_is_held_as_a_whole_and_a_new_home_waits_for_it() {
     assert_eq!(rename(), 503);
     put(&urls[1], "scans/1", &json!({}));
     until("the write at the new home", || (rename() == 200).then_some(()));
+    assert_eq!(withdraw(&urls[1]), 200);
     until_read(&urls[0], "accounts/ann", &json!({ "balance": 70, "name": "Ann" }));
     check_nothing_is_stranded(&mesh);
 }

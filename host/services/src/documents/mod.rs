@@ -6,6 +6,7 @@ mod compat;
 pub mod conflicts;
 pub mod copies;
 pub(crate) mod erased;
+pub(crate) mod held;
 pub mod history;
 pub(crate) mod latches;
 pub mod limits;

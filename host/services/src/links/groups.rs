@@ -59,7 +59,7 @@ impl LinkService {
             }
             let chosen: Vec<_> = groups.values().take(at_once).flatten().copied().collect();
             let addresses: BTreeSet<_> = chosen.iter().map(|at| documents[*at].1.address()).collect();
-            let belongs = |key: &LinkedKey| key.written().any(|at| addresses.contains(at));
+            let belongs = |key: &LinkedKey| key.answer.written().any(|at| addresses.contains(at));
             let own: Vec<_> = keys.iter().filter(|key| belongs(key)).collect();
             window = window.behind(self.node.shards().iter().map(|shard| shard.state.progress().scn));
             let found = match self.attempt(*arrival, (documents, &chosen), &own, window).await {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use skerry_model::problem::{Outcome, Problem};
-use skerry_model::request::{Address, DocumentChange};
+use skerry_model::request::Address;
 use skerry_model::{Nonce, Scn};
 use skerry_store::OrderedStore;
 
@@ -47,13 +47,6 @@ impl StoredKeys {
 }
 
 impl LinkedKey {
-    /// The documents that the request has changed.
-    pub(super) fn written(&self) -> impl Iterator<Item = &Address> {
-        let changed =
-            self.answer.documents.iter().filter(|it| it.change.is_some_and(|it| it != DocumentChange::Unchanged));
-        changed.map(|outcome| &outcome.at)
-    }
-
     pub(super) fn note(&self) -> LinkNote {
         LinkNote::Key(self.key, self.answer.clone())
     }
@@ -148,7 +141,7 @@ impl LinkService {
 
     async fn list_all_repeated(&self, repeated: Vec<RepeatedKey>) -> Result<(), Problem> {
         for (key, own) in repeated {
-            for at in key.written() {
+            for at in key.answer.written() {
                 self.list_repeated(at.clone(), [own, key.answer.scn]).await?;
             }
             let listed = LinkNote::Key(listing_key(&key, own), Answer { documents: Vec::new(), ..key.answer });

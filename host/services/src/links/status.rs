@@ -8,6 +8,9 @@ use skerry_store::{Direction, Limit};
 
 use super::LinkService;
 use super::connect::check_clocks;
+use crate::documents::held;
+use crate::documents::write_path::panicked;
+use crate::env::executor::compute;
 use crate::links::limits::{BEHIND_AFTER, HELD_SHOWN_MAX, LAG_COUNTED_MAX, LINK_CLOCKS_APART_WARNED};
 use crate::messages::link::{LinkReport, ShardReport};
 use crate::node::Shard;
@@ -120,20 +123,10 @@ impl LinkService {
     }
 
     /// Whether this cluster holds back a linked cluster's version of a document, or its whole collection.
-    #[doc(hidden)]
-    pub async fn is_held(&self, at: Address) -> Result<bool, Problem> {
-        let service = self.clone();
-        self.read_aside(move || {
-            for remote in service.remote_shards() {
-                let rows = service.cursor_shard(remote).state.store();
-                let hold = |key| link::hold(&rows, remote, &at.collection, key);
-                if hold(None)?.or(hold(Some(&at.key))?).is_some() {
-                    return Ok(true);
-                }
-            }
-            Ok(false)
-        })
-        .await
+    pub(crate) async fn is_held(&self, at: Address) -> Result<bool, Problem> {
+        let node = self.node.clone();
+        let find = move || Ok(held::first_among(&node, &[at])?.is_some());
+        compute(self.node.readers(), find).await.ok_or_else(panicked)?
     }
 
     fn untaken(&self, cluster: ClusterId, feeds: u16) -> Result<Untaken, read::Error> {

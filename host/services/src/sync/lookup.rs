@@ -7,16 +7,15 @@ use skerry_channel::message::Lookup;
 use skerry_channel::rights::{Right, Rights};
 use skerry_model::Epoch;
 use skerry_model::engine::Version;
-use skerry_model::ids::shard_of;
 use skerry_model::problem::{Outcome, Problem};
 use skerry_model::request::Address;
 use skerry_store::ShardStore;
 
 use super::{SyncService, reissue};
+use crate::documents::held;
 use crate::documents::write_path::panicked;
 use crate::evaluate::{WorkingDocument, storage_problem};
 use crate::shard::keys::lineage;
-use crate::shard::keys::link::{self, RemoteShard};
 use crate::shard::mistake::Mistake;
 use crate::shard::read;
 
@@ -102,19 +101,8 @@ impl SyncService {
 
     /// The changes that this cluster holds back may be those of the edge.
     fn check_not_held(&self, at: &Address) -> Result<(), Problem> {
-        let catalog = self.node.catalog_shard().state.catalog();
-        for (cluster, ..) in catalog.links.others() {
-            let remote = RemoteShard { cluster, shard: shard_of(&at.collection, &at.key, catalog.feeds_of(cluster)) };
-            let rows = self.node.shards()[remote.local(self.node.shards().len())].state.store();
-            for key in [None, Some(&at.key)] {
-                if link::hold(&rows, remote, &at.collection, key).map_err(|error| storage_problem(&error))?.is_some() {
-                    let name = catalog.links.name_of(cluster);
-                    let detail =
-                        format!("the restored core holds back {at} of {name}: see `skerry replica show {name}` there");
-                    return Err(Problem::unavailable(Outcome::NotProposed, detail));
-                }
-            }
-        }
-        Ok(())
+        let Some((_, name)) = held::first_among(&self.node, std::slice::from_ref(at))? else { return Ok(()) };
+        let detail = format!("the restored core holds back {at} of {name}: see `skerry replica show {name}` there");
+        Err(Problem::unavailable(Outcome::NotProposed, detail))
     }
 }

@@ -66,7 +66,7 @@ impl TransactionService {
                 (AttemptOutcome::Unknown(problem), None) => return Marked::first(Err(problem)),
                 (AttemptOutcome::Unknown(problem), Some(_)) => doubt = Some(problem),
                 (AttemptOutcome::Aborted(AbortReason::Answered(stored)), Some(key)) => {
-                    return keys::repeat(&key, stored, doubt.is_some());
+                    return keys::repeat(&key, stored);
                 }
                 (AttemptOutcome::Aborted(AbortReason::Answered(_)), None) => break unexpected_reply(),
                 (AttemptOutcome::Aborted(AbortReason::Failed(problem)), _) => break problem,

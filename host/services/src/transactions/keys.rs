@@ -17,8 +17,8 @@ use skerry_store::{Direction, Limit, OrderedStore};
 
 use super::open::not_found;
 use super::{TransactionService, unexpected_reply};
-use crate::documents::erased;
 use crate::documents::write_path::panicked;
+use crate::documents::{erased, held};
 use crate::env::executor::compute;
 use crate::evaluate::storage_problem;
 use crate::messages::transaction::{TransactionReply, TransactionRequest};
@@ -63,16 +63,13 @@ pub(crate) fn hash(value: &impl Serialize) -> Nonce {
     Nonce::from_bytes(bytes)
 }
 
-/// The answer to a request whose key has an answer already. `may_be_own` if this very request may have stored it.
-pub(super) fn repeat(key: &RequestKey, stored: StoredAnswer, may_be_own: bool) -> MarkedAnswer {
-    if stored.request == key.request {
-        let is_from_link = stored.result.as_ref().is_ok_and(|answer| answer.timeline.is_some());
-        return Marked {
-            is_repeated: is_from_link || !(may_be_own || stored.is_announcement()),
-            result: stored.result,
-        };
+/// The answer to a request whose key has an answer already. After a failover, this very request may have stored it. It is marked all the
+/// same, so that a response without the mark is certainly the first one.
+pub(super) fn repeat(key: &RequestKey, stored: StoredAnswer) -> MarkedAnswer {
+    match stored.request == key.request {
+        true => Marked { is_repeated: !stored.is_announcement(), result: stored.result },
+        false => Marked::first(Err(reused())),
     }
-    Marked::first(Err(reused()))
 }
 
 fn reused() -> Problem {
@@ -96,6 +93,24 @@ impl TransactionService {
         };
         let found = futures::future::try_join_all(node.shards().iter().map(|shard| in_shard(shard))).await?;
         Ok(found.into_iter().flatten().collect())
+    }
+
+    /// A linked cluster's answer arrives even if its write is held back here. The write is lost then if that cluster is.
+    pub(super) async fn check_arrived(&self, stored: &Answer) -> Result<(), Problem> {
+        if stored.timeline.is_none() {
+            return Ok(());
+        }
+        let node = self.0.node.clone();
+        futures::future::try_join_all(node.shards().iter().map(|shard| node.read_index(shard))).await?;
+        let written = Vec::from_iter(stored.written().cloned());
+        let check = move || {
+            let Some((at, name)) = held::first_among(&node, &written)? else { return Ok(()) };
+            let detail = format!(
+                "cluster {name} has executed the request, but this cluster holds back {at}: repeat the request there, or later"
+            );
+            Err(Problem::unavailable(Outcome::Unknown, detail))
+        };
+        compute(self.0.node.readers(), check).await.ok_or_else(panicked)?
     }
 
     /// A stored answer keeps erased content in its row until a node is about to scrub its files.
@@ -154,10 +169,10 @@ impl TransactionService {
             return Marked::first(Err(doubt.unwrap_or(problem)));
         }
         match self.store_refusal(coordinator, key, problem.clone()).await {
-            Ok(stored) => {
-                let may_be_own = doubt.is_some() || stored.result == Err(problem);
-                repeat(&key, stored, may_be_own)
+            Ok(stored) if stored.request == key.request && stored.result == Err(problem) => {
+                Marked::first(stored.result)
             }
+            Ok(stored) => repeat(&key, stored),
             Err(problem) => Marked::first(Err(doubt.unwrap_or(problem))),
         }
     }

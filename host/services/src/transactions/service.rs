@@ -52,10 +52,12 @@ impl Transactions for TransactionService {
         };
         let plan = Plan::of_request(&self.0.documents, transaction, sender);
         let mut answer = self.run_plan(&plan, repeatable).await;
-        if let Marked { result: Ok(stored), is_repeated: true } = &answer
-            && stored.has_views()
-        {
-            answer.result = self.without_erased(stored.clone()).await;
+        if let Marked { result: Ok(stored), is_repeated: true } = &answer {
+            match self.check_arrived(stored).await {
+                Err(problem) => answer = Marked::first(Err(problem)),
+                Ok(()) if stored.has_views() => answer.result = self.without_erased(stored.clone()).await,
+                Ok(()) => {}
+            }
         }
         self.count_result(&answer.result, plan.parts().len());
         answer.map(|result| result.map(|answer| self.committed(answer)))
@@ -166,7 +168,7 @@ impl TransactionService {
         if let Some(Repeatable { key, .. }) = &repeatable {
             match self.answer_or_claim(plan.coordinator(), key).await {
                 Ok(None) => {}
-                Ok(Some(stored)) => return repeat(key, stored, false),
+                Ok(Some(stored)) => return repeat(key, stored),
                 Err(problem) => return Marked::first(Err(problem)),
             }
         }

@@ -138,6 +138,13 @@ impl Answer {
         Self { scn: first.scn, documents: earlier.chain(own).collect(), timeline: None }
     }
 
+    /// The documents that the request has changed.
+    #[doc(hidden)]
+    pub fn written(&self) -> impl Iterator<Item = &Address> {
+        let changed = self.documents.iter().filter(|it| it.change.is_some_and(|it| it != DocumentChange::Unchanged));
+        changed.map(|outcome| &outcome.at)
+    }
+
     #[doc(hidden)]
     #[must_use]
     pub fn has_views(&self) -> bool {

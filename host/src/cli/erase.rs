@@ -92,9 +92,14 @@ impl Erase {
             }
             false => None,
         };
-        let (work, discarded) = match &work_filter {
-            Some(work) => (work.listed().await?, work.discarded().await?),
-            None => Default::default(),
+        let work = match &work_filter {
+            Some(work) => work.listed().await?,
+            None => Vec::new(),
+        };
+        // Only the question and a dry run mention discarded work.
+        let discarded = match work_filter.as_ref().filter(|_| self.dry_run || !self.yes) {
+            Some(work) => work.discarded().await?,
+            None => Vec::new(),
         };
         let entries = format!(
             "{} of refused work",

@@ -117,6 +117,28 @@ fn the_copy_of_a_moved_edge_strands_their_common_changes() {
     [mesh.url(0), mesh.url(1), staying.url(), moving.url()].iter().for_each(|url| until_count(url, 111));
 }
 
+/// The copy that stays delivers the line under another name, because it reapplies its change to the new epoch.
+#[test]
+fn a_copy_that_moves_repeats_no_change_that_the_other_has_reapplied() {
+    let (mesh, [berlin, munich]) = mesh_with(&[("items", "json")]);
+    put(&berlin, "items/log", &json!({ "lines": [] }));
+    let [mut moving, mut staying] = ["one", "other"].map(|folder| Edge::start_as(&mesh.cities[0], "shop-1", folder));
+    until_read(&moving.url(), "items/log", &json!({ "lines": [] }));
+    moving.restart_offline();
+    put(&moving.url(), "items/log", &json!({ "lines": ["common"] }));
+    assert!(moving.process().stop() && staying.process().stop());
+    std::fs::remove_dir_all(staying.data()).unwrap();
+    copy(moving.data(), staying.data());
+    mesh.cities[0].cli(&["erase", "items", "log", "--history", "--yes"]).unwrap();
+    staying.restart();
+    until_read(&munich, "items/log", &json!({ "lines": ["common"] }));
+    moving.point_at(&mesh.cities[1]);
+    moving.synced();
+    mesh.until_current();
+    assert_eq!(sync_status(&moving, "stranded"), 1);
+    assert_eq!(read(&munich, "items", "log"), Some(json!({ "lines": ["common"] })));
+}
+
 /// Both copies have a sale with the same number, and a counter knows changes only by their numbers.
 #[test]
 fn a_copy_that_moves_second_loses_no_sale() {

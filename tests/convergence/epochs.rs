@@ -315,13 +315,14 @@ fn a_late_patch_brings_back_the_whole_deleted_document() {
         world.settle();
         let (base, sale) = (world.core.etag(&board()), Write::Patch(json!({"stock": 2})));
         churn(&mut world, 40);
+        let noise = world.core.view(&board()).unwrap().0.object().unwrap()["noise"].clone();
         world.core.write(&board(), Write::Delete).unwrap();
         match is_at_edge {
             true => world.edges[0].write(&board(), sale).unwrap(),
             false => world.core.write_on(&board(), sale, base).unwrap(),
         }
         world.settle();
-        assert_eq!(read(&mut world, 1), Some(json!({"name": "rope", "stock": 2})));
+        assert_eq!(read(&mut world, 1), Some(json!({"name": "rope", "stock": 2, "noise": noise})));
     }
 }
 

@@ -11,7 +11,7 @@ use crate::change::{self, Error};
 
 const FIELD: &str = "selected";
 
-/// A write that has created its document at an edge with a selector.
+/// A write that has created its document at an edge with a selector, or a further save before the core has sent that document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SelectedCreation {
     pub method: CreationMethod,
@@ -29,6 +29,8 @@ impl SelectedCreation {
         struct Marked {
             selected: SelectedCreation,
         }
+        // Most frames lack the field, and a search is cheaper than decoding.
+        frame.windows(FIELD.len()).rfind(|bytes| *bytes == FIELD.as_bytes())?;
         cbor::decode(frame).ok().map(|Marked { selected }| selected)
     }
 }

@@ -127,7 +127,7 @@ pub struct RefusedWrite {
     pub edit: Edit,
     /// Whether the write had `If-None-Match: *`.
     pub is_create_only: bool,
-    /// The [cursor](crate::creation::SelectedCreation::cursor) of an edge with a selector that saw no document.
+    /// The [cursor](crate::creation::SelectedCreation::cursor) of an edge with a selector that saw no document, or only its own creation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cursor: Option<Scn>,
 }

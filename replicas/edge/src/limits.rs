@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skerry_channel::limits::{CHANGE_BYTES_MAX, PULL_WAIT_MS_MAX};
 
-/// Length of a document that is stored with each patch of a list when its epoch ends, and with each stranded splice, in bytes.
+/// Length of a document that is stored with each patch of a list when its epoch ends, and with each stranded patch or splice, in bytes.
 pub(crate) const WHOLE_BASE_BYTES_MAX: usize = 64 << 10;
 /// The most unsent changes in the outbox, in bytes with their operations. Beyond that, writes are answered with 429.
 pub const OUTBOX_BYTES_MAX: usize = 256 << 20;

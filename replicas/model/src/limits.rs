@@ -25,6 +25,8 @@ pub const LINEAGE_WRITERS_MAX: usize = 16_384;
 pub const LATE_CHANGES_MAX: usize = 256;
 /// Bytes of these copies.
 pub const LATE_BYTES_MAX: usize = 8 << 20;
+/// Consecutive late writes of an edge that are merged in one temporary document. Each merge reads all earlier ones.
+pub(crate) const RUN_WRITES_MAX: usize = 64;
 /// Size of the state of one document of the state engine, in bytes.
 pub const STATE_BYTES_MAX: usize = 16 << 20;
 /// Replicas that have ever written to one document of the state engine.

@@ -6,6 +6,7 @@
 //!
 //! `PROPTEST_CASES` sets the number of cases, and `PROPTEST_RNG_SEED` chooses others.
 
+mod examples;
 mod order;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +24,7 @@ use skerry_model::request::Address;
 use skerry_tests::core::Core;
 use skerry_tests::edge::Edge;
 
-use self::order::{Edit, Form, edit};
+use self::order::{Action, Edit, Form, edit};
 use crate::world::{World, bundled};
 
 const STOCK: &str = "plugin:stock";
@@ -60,6 +61,10 @@ enum Detour {
     Link {
         after: usize,
     },
+    /// The core has accepted the edge's writes, and is restored without them. An epoch may begin after the others' edits.
+    Restore {
+        has_epoch: bool,
+    },
     /// A client of the core names its base, whose epoch has ended after so many of the others' edits.
     Base {
         after: usize,
@@ -71,19 +76,36 @@ impl Detour {
         matches!(self, Self::Retry | Self::Apply | Self::EpochAndRetry | Self::EpochAndApply)
     }
 
+    const fn is_retry(self) -> bool {
+        matches!(self, Self::Retry | Self::EpochAndRetry)
+    }
+
     fn keeps_confirmations(self, policy: &str) -> bool {
         match self {
-            Self::UndoneDelete { .. } | Self::Fork => true,
-            Self::Epoch { .. } | Self::TwoEpochs | Self::Base { .. } => policy != STOCK,
+            Self::UndoneDelete { .. } | Self::Fork | Self::Restore { has_epoch: false } => true,
+            Self::Epoch { .. } | Self::TwoEpochs | Self::Base { .. } | Self::Restore { .. } => policy != STOCK,
             Self::Retry | Self::Apply | Self::EpochAndRetry | Self::EpochAndApply | Self::Link { .. } => false,
         }
     }
+}
+
+/// How the life of the order differs from edits of an order that both sides have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Life {
+    Shared,
+    /// Each side creates the order before its edits.
+    CreatedTwice,
+    /// The edge deletes the order after its edits.
+    DeletedAtEdge,
+    /// The others delete the order after their edits.
+    DeletedAtCore,
 }
 
 #[derive(Debug, Clone)]
 struct Case {
     policy: &'static str,
     detour: Detour,
+    life: Life,
     own: Vec<Edit>,
     others: Vec<Edit>,
     /// For each own edit, how many of the others' edits are earlier.
@@ -100,6 +122,7 @@ fn case() -> impl Strategy<Value = Case> {
         1 => Just(Detour::EpochAndApply),
         2 => (0..=4_usize, any::<bool>()).prop_map(|(after, pulls_first)| Detour::UndoneDelete { after, pulls_first }),
         1 => Just(Detour::Fork),
+        2 => any::<bool>().prop_map(|has_epoch| Detour::Restore { has_epoch }),
         2 => (0..=4_usize).prop_map(|after| Detour::Link { after }),
         1 => (0..=4_usize).prop_map(|after| Detour::Base { after }),
     ];
@@ -107,7 +130,13 @@ fn case() -> impl Strategy<Value = Case> {
         prop::collection::vec((edit(&[Form::Put, Form::Patch, Form::WholePatch, Form::Splice]), 0..=4_usize), 1..=4);
     // The confirmations of others leave no trace in the content.
     let others = prop::collection::vec(edit(&[Form::Put, Form::Patch, Form::Splice]), 0..=4);
-    (prop::sample::select(&POLICIES[..]), detour, own, others).prop_map(|(policy, detour, own, others)| {
+    let life = prop_oneof![
+        5 => Just(Life::Shared),
+        1 => Just(Life::CreatedTwice),
+        1 => Just(Life::DeletedAtEdge),
+        1 => Just(Life::DeletedAtCore),
+    ];
+    (prop::sample::select(&POLICIES[..]), detour, life, own, others).prop_map(|(policy, detour, life, own, others)| {
         let (mut own, mut earlier): (Vec<_>, Vec<_>) = own.into_iter().unzip();
         earlier.sort_unstable();
         // One request is one write, and has the time of its arrival.
@@ -115,7 +144,15 @@ fn case() -> impl Strategy<Value = Case> {
             own.truncate(1);
             earlier = vec![others.len()];
         }
-        Case { policy, detour, own, others, earlier }
+        let life = match (detour, life) {
+            (Detour::Base { .. }, Life::CreatedTwice | Life::DeletedAtEdge)
+            // An undelete is an edit, which the direct route lacks.
+            | (Detour::UndoneDelete { .. }, Life::DeletedAtEdge)
+            // The copy from a restored core has no deleted documents.
+            | (Detour::Restore { .. }, Life::DeletedAtCore) => Life::Shared,
+            _ => life,
+        };
+        Case { policy, detour, life, own, others, earlier }
     })
 }
 
@@ -131,6 +168,7 @@ fn refused() -> Authority {
 
 /// What a route has led to.
 struct Outcome {
+    /// Null if it is deleted.
     order: Value,
     /// The values of all candidates of each conflict.
     conflicts: BTreeMap<String, BTreeSet<String>>,
@@ -167,27 +205,32 @@ struct Play {
 }
 
 impl Play {
-    fn new(policy: &str) -> Self {
+    fn new(policy: &str, life: Life) -> Self {
         let mut core = Core::new(1, bundled());
         core.step(&CatalogStep::RaiseFormat(Format::newest()));
-        Self::begin(policy, core, None)
+        Self::begin(policy, life, core, None)
     }
 
-    fn with_link(policy: &str) -> Self {
-        Self::begin(policy, Core::city(1, "berlin", bundled()), Some(Core::city(2, "munich", bundled())))
+    fn with_link(policy: &str, life: Life) -> Self {
+        Self::begin(policy, life, Core::city(1, "berlin", bundled()), Some(Core::city(2, "munich", bundled())))
     }
 
-    fn begin(policy: &str, home: Core, mut linked: Option<Core>) -> Self {
+    fn begin(policy: &str, life: Life, home: Core, mut linked: Option<Core>) -> Self {
         let mut world = World::create(home, &[("orders", policy)], &["/report".to_owned()]);
         world.core.renews = false;
         if let Some(linked) = &mut linked {
             world.core.follow(linked);
             linked.follow(&world.core);
         }
-        world.core.write(&at(), Write::Patch(order::first())).unwrap();
         let began_ms = world.core.now_ms;
         let mut play = Self { world, linked, edge: Edge::new(EDGE, 7, began_ms, bundled()), began_ms };
-        play.sync();
+        if life == Life::CreatedTwice {
+            play.sync();
+        }
+        play.world.core.write(&at(), Write::Patch(order::first())).unwrap();
+        if life != Life::CreatedTwice {
+            play.sync();
+        }
         play
     }
 
@@ -207,6 +250,33 @@ impl Play {
         copy.write(&Address { key: "other".parse().unwrap(), ..at() }, Write::Patch(json!({ "remaining": 1 })))
             .unwrap();
         copy.settle(&mut self.world.core);
+    }
+
+    /// Makes all writes of the edge. Each edit has the number of the others' edits that are earlier.
+    fn work_offline(&mut self, life: Life, edits: impl Iterator<Item = (Edit, usize)>) {
+        let mut edits = edits.peekable();
+        if let Some((_, earlier)) = edits.peek().filter(|_| life == Life::CreatedTwice) {
+            self.edge.set_clock(self.began_ms + *earlier as u64 * STEP_MS + STEP_MS / 4);
+            self.edge.write(&at(), Write::Put(order::created_at_edge())).unwrap();
+        }
+        edits.enumerate().for_each(|(number, (edit, earlier))| self.write_offline(number, edit, earlier));
+        if life == Life::DeletedAtEdge {
+            self.edge.pass(1);
+            self.edge.write(&at(), Write::Delete).unwrap();
+        }
+    }
+
+    fn end_work_at_core(&mut self, life: Life) {
+        if life == Life::DeletedAtCore {
+            self.world.core.write(&at(), Write::Delete).unwrap();
+        }
+    }
+
+    /// The core accepts the edge's writes, and is replaced by its backup from before them.
+    fn restore(&mut self) {
+        let restored = self.world.core.restored();
+        self.sync();
+        self.world.core = restored;
     }
 
     fn write_offline(&mut self, number: usize, edit: Edit, earlier: usize) {
@@ -259,7 +329,8 @@ impl Play {
         let shown = self.world.core.view(&at());
         assert_eq!(self.edge.view(&at()), shown);
         assert_eq!(self.world.edges[0].view(&at()), shown);
-        let order = Value::from(shown.unwrap().0.object().unwrap());
+        let Some((order, _)) = shown else { return Outcome { order: Value::Null, conflicts: BTreeMap::new() } };
+        let order = Value::from(order.object().unwrap());
         let report = json!(self.world.core.conflict_report(&at()));
         let conflicts = report["conflicts"].as_array().unwrap().iter().map(|conflict| {
             let candidates = conflict["candidates"].as_array().unwrap().iter();
@@ -273,28 +344,32 @@ impl Play {
 impl Case {
     fn directly(&self) -> Outcome {
         let is_chosen = self.detour.is_chosen();
-        let mut play = Play::new(if is_chosen && self.policy == "json" { "lww" } else { self.policy });
-        for (number, (edit, earlier)) in self.own.iter().zip(&self.earlier).enumerate() {
+        let mut play = Play::new(if is_chosen && self.policy == "json" { "lww" } else { self.policy }, self.life);
+        let edits = self.own.iter().zip(&self.earlier).map(|(edit, earlier)| {
             let edit = if self.detour.keeps_confirmations(self.policy) { *edit } else { edit.without_confirmations() };
-            play.write_offline(number, edit, if is_chosen { self.others.len() } else { *earlier });
-        }
+            (edit, if is_chosen { self.others.len() } else { *earlier })
+        });
+        play.work_offline(self.life, edits);
         self.others.iter().enumerate().for_each(|(number, edit)| play.write_at_core(number, *edit));
+        play.end_work_at_core(self.life);
         play.outcome()
     }
 
-    fn by_detour(&self) -> Outcome {
+    /// `None` if a write waits, as the inputs predict.
+    fn by_detour(&self) -> Option<Outcome> {
         let mut play = match self.detour {
-            Detour::Link { .. } => Play::with_link(self.policy),
-            _ => Play::new(self.policy),
+            Detour::Link { .. } => Play::with_link(self.policy, self.life),
+            _ => Play::new(self.policy, self.life),
         };
         let base = play.world.core.etag(&at());
         if self.detour == Detour::Fork {
             play.fork();
         }
         if !matches!(self.detour, Detour::Base { .. }) {
-            for (number, (edit, earlier)) in self.own.iter().zip(&self.earlier).enumerate() {
-                play.write_offline(number, *edit, *earlier);
-            }
+            play.work_offline(self.life, self.own.iter().copied().zip(self.earlier.iter().copied()));
+        }
+        if let Detour::Restore { .. } = self.detour {
+            play.restore();
         }
         for number in 0..=self.others.len() {
             let is_due = |after: usize| after.min(self.others.len()) == number;
@@ -305,6 +380,7 @@ impl Case {
                 Detour::TwoEpochs | Detour::EpochAndRetry | Detour::EpochAndApply if is_due(usize::MAX) => {
                     play.begin_epoch()
                 }
+                Detour::Restore { has_epoch: true } if is_due(usize::MAX) => play.begin_epoch(),
                 Detour::UndoneDelete { after, .. } if is_due(after) => {
                     play.world.core.delete_and_undelete(&at()).unwrap()
                 }
@@ -314,8 +390,13 @@ impl Case {
                 play.write_at_core(number, *edit);
             }
         }
+        play.end_work_at_core(self.life);
         play.pass_time();
         match self.detour {
+            Detour::Restore { .. } => {
+                play.edge.follow_restore(&play.world.core);
+                play.world.edges[0].follow_restore(&play.world.core);
+            }
             Detour::Epoch { pulls_first: true, .. } | Detour::UndoneDelete { pulls_first: true, .. } => play.pull(),
             Detour::Epoch { .. } | Detour::UndoneDelete { .. } | Detour::Fork | Detour::Link { .. } => {}
             Detour::Base { .. } => {
@@ -325,7 +406,10 @@ impl Case {
             }
             Detour::TwoEpochs => {
                 play.rebase();
-                play.begin_epoch();
+                // A deleted document begins no epoch.
+                if play.world.core.view(&at()).is_some() {
+                    play.begin_epoch();
+                }
             }
             Detour::Retry | Detour::EpochAndRetry => {
                 play.refuse();
@@ -336,21 +420,31 @@ impl Case {
                 for work in play.edge.offers() {
                     play.world.core.apply(EDGE, &work).unwrap();
                 }
-                return play.outcome();
+                return Some(play.outcome());
             }
         }
         play.sync();
-        assert_eq!(play.edge.stranded(), Vec::<String>::new(), "no edit of these must wait");
-        play.outcome()
+        let mut stranded = play.edge.stranded();
+        let waits = !stranded.is_empty();
+        stranded.retain(|reason| !self.may_wait_with(reason));
+        assert_eq!(stranded, Vec::<String>::new(), "no edit of these must wait");
+        (!waits).then(|| play.outcome())
     }
 
     fn check(&self) {
         let direct = self.directly();
-        let detour = self.by_detour();
+        let Some(detour) = self.by_detour() else { return };
         match (self.detour.is_chosen(), self.policy) {
+            // The person has chosen to delete the order with the others' edits.
+            (true, policy) if self.life == Life::DeletedAtEdge && (policy != STOCK || self.detour.is_retry()) => {
+                assert_eq!(detour.order, Value::Null)
+            }
+            _ if detour.order.is_null() || direct.order.is_null() => assert_eq!(detour.order, direct.order),
             // The person has decided against the others' value before the removal.
             (true, _) if self.removes_contested() => {}
-            (false, _) if self.removes_contested() => assert_eq!(detour.outline(), direct.outline()),
+            _ if self.removes_contested() || self.others_remove_contested() => {
+                assert_eq!(detour.outline(), direct.outline())
+            }
             (true, _) | (false, STOCK) => assert_eq!(detour.shown(), direct.shown()),
             (false, policy) if self.copy_meets_replaced_value() => {
                 assert!(policy == "json" || detour.shown() == direct.shown(), "{}\n{}", detour.shown(), direct.shown());
@@ -374,17 +468,44 @@ impl Case {
         let (before, since) = self.others.split_at(after.min(self.others.len()));
         let has = |edits: &[Edit], own: &Edit| edits.iter().any(|other| other.action == own.action);
         let is_removed = |own: &Edit| since.iter().any(|other| other.action.removes(own.action));
-        self.own.iter().any(|own| has(before, own) && (has(since, own) || is_removed(own)))
+        let [creation, at_core] = self.creations();
+        let is_contested = |own: &Edit| has(before, own) || has(&at_core, own);
+        self.own.iter().chain(&creation).any(|own| is_contested(own) && (has(since, own) || is_removed(own)))
+    }
+
+    /// An edge keeps no base of an acknowledged splice or delete. So it cannot merge these into a later epoch.
+    fn may_wait_with(&self, reason: &str) -> bool {
+        let types = |edit: &Edit| matches!(edit.action, Action::Type(_));
+        let splices = self.own.iter().any(|edit| types(edit) && edit.form == Form::Splice);
+        let has_other_text = self.life == Life::CreatedTwice || self.others.iter().any(types);
+        self.detour == Detour::Restore { has_epoch: true }
+            && (splices && has_other_text && reason.contains("the text has changed")
+                || self.life == Life::DeletedAtEdge && reason.contains("still to be deleted"))
+    }
+
+    /// The edits that the creation of the order stands for, at the edge and at the core.
+    fn creations(&self) -> [Vec<Edit>; 2] {
+        let set = |at| Edit { action: Action::Set(at), form: Form::Put };
+        [0..1, 0..2].map(|fields| Vec::from_iter(fields.map(set).filter(|_| self.life == Life::CreatedTwice)))
+    }
+
+    /// Whether the others write a value that the edge writes too, and then remove it.
+    fn others_remove_contested(&self) -> bool {
+        let is_removed =
+            |at: usize, edit: &Edit| self.others[at..].iter().any(|later| later.action.removes(edit.action));
+        let is_contested = |edit: &Edit| self.own.iter().any(|own| own.action == edit.action);
+        self.others.iter().enumerate().any(|(at, edit)| is_contested(edit) && is_removed(at, edit))
     }
 
     /// Whether both sides write one value, and the edge then removes it.
     fn removes_contested(&self) -> bool {
+        let [creation, at_core] = self.creations();
         let is_contested = |at: usize, removal: &Edit| {
             let is_written = |other: &Edit| {
                 let writes_too = |own: &Edit| own.action == other.action || own.form == Form::WholePatch;
-                removal.action.removes(other.action) && self.own[..at].iter().any(writes_too)
+                removal.action.removes(other.action) && self.own[..at].iter().chain(&creation).any(writes_too)
             };
-            self.others.iter().any(is_written)
+            self.others.iter().chain(&at_core).any(is_written)
         };
         self.own.iter().enumerate().any(|(at, removal)| is_contested(at, removal))
     }

@@ -14,6 +14,12 @@ pub(super) fn first() -> Value {
     json!({ "status": 0, "price": 0, "remaining": 1_000, "slot": { "day": 0, "hour": 0 }, "lines": lines, "report": report })
 }
 
+/// The order that the edge creates, if it has not seen the one of the core.
+pub(super) fn created_at_edge() -> Map<String, Value> {
+    let order = json!({ "status": 1, "lines": [{ "id": LINES, "count": 1 }], "report": "four\nfive\nsix\n" });
+    order.as_object().unwrap().clone()
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
     Set(usize),
@@ -90,7 +96,7 @@ impl Edit {
                 FIELDS[at]
             }
             Action::SetInSlot(at) => {
-                after["slot"][SLOTS[at]] = number.into();
+                after.get_mut("slot")?[SLOTS[at]] = number.into();
                 "slot"
             }
             Action::Sell => {
@@ -145,7 +151,7 @@ impl Edit {
     }
 }
 
-/// The order with its lines and the words of each line of its report sorted. A detour loses the identities that order concurrent
+/// The order with its lines, and the lines and words of its report, sorted. A detour loses the identities that order concurrent
 /// insertions at one place.
 pub(super) fn sorted(mut order: Value) -> Value {
     if let Some(lines) = order["lines"].as_array_mut() {
@@ -156,6 +162,8 @@ pub(super) fn sorted(mut order: Value) -> Value {
         words.sort_unstable();
         words.join(" ")
     };
-    order["report"] = order["report"].as_str().map(|report| Vec::from_iter(report.split('\n').map(words))).into();
+    let mut report = Vec::from_iter(order["report"].as_str().into_iter().flat_map(str::lines).map(words));
+    report.sort_unstable();
+    order["report"] = report.into();
     order
 }

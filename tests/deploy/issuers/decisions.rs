@@ -113,3 +113,26 @@ fn work_beyond_the_quota_arrives_once_there_is_room() {
     core.operator(&["stranded", "discard", list(&core, &office)[0]["id"].as_str().unwrap()]).unwrap();
     until("the last change", || edge.sync_now().ok().filter(|_| listed().contains(&last)));
 }
+
+#[test]
+fn a_save_that_would_create_its_document_waits_for_the_earlier_entries() {
+    let (core, provider) = start(1, &RIGHTS);
+    let office = core.token("office", "write");
+    let edge = open(&core, "ann", &provider.token(json!({})));
+    sync(&edge);
+    edge.inner().set_online(false);
+    let form = |lines: Value| json!({ "to": "ann", "lines": lines });
+    for saved in [form(json!(["valve"])), form(json!(["valve", "pipe"]))] {
+        edge.write(Address::new("orders", "1").unwrap(), Write::Put(saved.as_object().unwrap().clone())).unwrap();
+    }
+    let schema = core.request("PUT", "/v1/collections/orders/schema", Some(&core.token("admin", "admin")));
+    core.bytes(schema.json(&json!({ "required": ["customer"] })));
+    sync(&edge);
+    let ids = until("both entries", || Some(list(&core, &office)).filter(|entries| entries.len() == 2));
+    let apply = |at: usize| core.operator(&["stranded", "apply", ids[at]["id"].as_str().unwrap()]);
+    core.operator(&["schema", "remove", "orders"]).unwrap();
+    contains(apply(1).unwrap_err(), "first apply or discard");
+    apply(0).unwrap();
+    apply(1).unwrap();
+    assert_eq!(stored(&core, "orders", "1"), form(json!(["valve", "pipe"])));
+}

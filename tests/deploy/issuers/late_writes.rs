@@ -1,9 +1,11 @@
 //! Forms whose documents have left an edge's selector, and forms that repeat values which a write rule protects.
 
 use serde_json::{Value, json};
-use skerry_edge::{Action, Address, ProblemKind, Transaction, Write, WriteRequest};
+use skerry_edge::{Action, Address, Edge, ProblemKind, Selection, Transaction, Write, WriteRequest};
+use skerry_tests::processes::until;
 
-use super::refused::{await_entry, await_no_stranded};
+use super::edges::options;
+use super::refused::{await_entry, await_no_stranded, list};
 use super::rules::{judging, stored};
 use super::selected_edges::{await_keys, open, patch, reassign, sync};
 use super::selectors::{RIGHTS, put};
@@ -103,4 +105,46 @@ fn a_rule_does_not_blame_a_writer_for_the_template() {
     assert_eq!(create("2", json!({ "price": 5 })).unwrap_err().kind, ProblemKind::Refused);
     await_no_stranded(&edge);
     assert_eq!(stored(&core, "offers", "1"), json!({ "hours": 2, "price": 0 }));
+}
+
+#[test]
+fn a_further_save_of_a_stale_form_doubles_nothing() {
+    let (core, _provider) = start(1, &RIGHTS);
+    let office = core.token("office", "write");
+    core.operator(&["collection", "create", "logs", "--policy", "lww", "--template", r#"{"lines": []}"#]).unwrap();
+    put(&core, "logs", "1", &json!({ "status": "done", "lines": ["valve"] }));
+    let builder = Edge::builder(options(&core, ("van", "van"), &office));
+    let edge = builder.selection(Selection::parse(["logs:status=open"]).unwrap()).open_blocking().unwrap();
+    sync(&edge);
+    edge.inner().set_online(false);
+    for patch in [json!({ "note": "late" }), json!({ "lines": ["valve", "pipe"] })] {
+        edge.write(Address::new("logs", "1").unwrap(), Write::Patch(patch)).unwrap();
+    }
+    sync(&edge);
+    assert_eq!(stored(&core, "logs", "1"), json!({ "status": "done", "note": "late", "lines": ["valve"] }));
+    let entry = await_entry(&core, &office);
+    let id = entry.rsplit('/').next().unwrap();
+    contains(core.operator(&["stranded", "apply", id]).unwrap_err(), "choose its fields");
+    core.operator(&["stranded", "apply", id, "--field", "/lines"]).unwrap();
+    assert_eq!(stored(&core, "logs", "1")["lines"], json!(["valve", "pipe"]));
+}
+
+#[test]
+fn an_edit_of_an_item_that_a_refused_transaction_has_added_waits_with_it() {
+    let (core, provider) = start(1, &RIGHTS);
+    let office = core.token("office", "write");
+    ["lost", "kept"].iter().for_each(|key| drop(put(&core, "orders", key, &json!({ "to": "ann", "lines": [] }))));
+    let edge = open(&core, "ann", &provider.token(json!({})));
+    edge.inner().set_online(false);
+    let add = |key| (order(key), Action::Write(Write::Patch(json!({ "lines": [{ "id": "b" }] })).into()));
+    edge.transact(Transaction::new(vec![add("lost"), add("kept")]).unwrap(), None).unwrap();
+    let checked = json!([{ "id": "b", "ok": true }]);
+    patch(&edge, "kept", json!({ "lines": checked })).unwrap();
+    reassign(&core, "lost", "bob");
+    sync(&edge);
+    assert_eq!(stored(&core, "orders", "kept")["lines"], json!([]));
+    for entry in until("both entries", || Some(list(&core, &office)).filter(|entries| entries.len() == 2)) {
+        core.operator(&["stranded", "apply", entry["id"].as_str().unwrap()]).unwrap();
+    }
+    assert_eq!(stored(&core, "orders", "kept")["lines"], checked);
 }

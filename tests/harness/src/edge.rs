@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use skerry_channel::envelope::Wholeness;
-use skerry_channel::message::{Document, Pull, Push, Pushed};
+use skerry_channel::message::{Document, Pull, Push, Pushed, Restored, Welcome};
 use skerry_channel::refused::RefusedWork;
 use skerry_channel::subscription::Subscription;
 use skerry_edge::replica::{Installed, Options, Replica, Resolvers};
@@ -13,12 +13,15 @@ use skerry_model::document::View;
 use skerry_model::engine::Write;
 use skerry_model::env::Clock as _;
 use skerry_model::problem::Problem;
-use skerry_model::request::{Address, ConflictReport, WriteRequest};
+use skerry_model::request::{Address, ConflictReport, ETag, WriteRequest};
 use skerry_model::testing::{CountingRandom, ManualClock};
 use skerry_model::{CollectionName, ShardId};
 use skerry_store::simulated::Disk;
 
 use crate::core::Core;
+
+/// More than any test needs to bring an edge up to date.
+const EXCHANGES_MAX: usize = 20_000;
 
 pub struct Edge {
     name: String,
@@ -135,8 +138,16 @@ impl Edge {
     /// # Errors
     /// The refusal that the client would get.
     pub fn write(&mut self, at: &Address, write: Write) -> Result<(), Problem> {
+        self.write_on(at, write, None)
+    }
+
+    /// A local write that may name its base.
+    ///
+    /// # Errors
+    /// The refusal that the client would get.
+    pub fn write_on(&mut self, at: &Address, write: Write, base: Option<ETag>) -> Result<(), Problem> {
         self.clock.pass(1);
-        let request = WriteRequest::new(write);
+        let request = WriteRequest { base, ..WriteRequest::new(write) };
         let written = self.replica().write(at, &request);
         self.commit();
         written.map(drop).map_err(|error| error.refusal().expect("simulated storage works"))
@@ -162,6 +173,14 @@ impl Edge {
         let sent_ms = self.clock.counted_ms();
         self.replica().welcomed(core.welcome(), sent_ms).expect("simulated storage works");
         self.commit();
+    }
+
+    /// Follows a [restored](Core::restored) core that has none of this edge's changes. The edge will send them again.
+    pub fn follow_restore(&mut self, core: &Core) {
+        let restored = Some(Restored { replay: true, confirmed: vec![None], linked: None });
+        let sent_ms = self.clock.counted_ms();
+        self.replica().welcomed(Welcome { restored, ..core.welcome() }, sent_ms).expect("simulated storage works");
+        while self.pull(core, false, false) {}
     }
 
     /// Moves to a linked cluster, and copies its documents. All doubtful changes must belong to one document.
@@ -239,13 +258,14 @@ impl Edge {
     /// Pushes and pulls until edge and core have exchanged all changes.
     pub fn settle(&mut self, core: &mut Core) {
         self.hello(core);
-        loop {
+        for _ in 0..EXCHANGES_MAX {
             self.push(core, false, false);
             let came = self.pull(core, false, false);
             if !came && self.replica().ready_shards().is_empty() {
                 return;
             }
         }
+        panic!("the edge {} and its core still exchange changes", self.name);
     }
 
     /// The document as readers see it, and its number of open conflicts.
@@ -253,6 +273,10 @@ impl Edge {
         let read = self.replica().reader().get(at);
         let read = read.map_err(|error| error.refusal().expect("simulated storage works"));
         read.ok().map(|read| (read.view, read.conflicts))
+    }
+
+    pub fn etag(&mut self, at: &Address) -> Option<ETag> {
+        self.replica().reader().get(at).ok().map(|read| read.stamp.etag)
     }
 
     /// Whether a query of the collection calls its result complete.

@@ -8,7 +8,7 @@ use skerry_api::access::Principal;
 use skerry_channel::refused::WorkFate;
 use skerry_channel::rights::Rights;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::request::Conditions;
+use skerry_model::request::{Address, Conditions};
 use skerry_model::{CollectionName, Nonce, ShardId};
 
 use super::DocumentService;
@@ -78,6 +78,16 @@ impl DocumentService {
                 }
             }
             Ok(None)
+        })
+        .await
+    }
+
+    /// The first entry that the same edge has offered for a document before the `later` one.
+    pub(crate) async fn earlier_work(&self, later: Arc<ListedWork>, at: Address) -> Result<Option<Nonce>, Problem> {
+        self.read_everywhere(move |node| {
+            let in_shard = |shard: &Arc<Shard>| refused::earlier_for(&shard.state.store(), &later, &at);
+            let found: Vec<_> = node.shards().iter().map(in_shard).collect::<Result<_, _>>()?;
+            Ok(found.into_iter().flatten().min())
         })
         .await
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use skerry_api::access::Principal;
 use skerry_api::claims::{PreviewedWrite, WorkEffect};
 use skerry_api::documents::Documents as _;
-use skerry_channel::refused::RefusedWrite;
+use skerry_channel::refused::{Base, Edit, RefusedWrite};
 use skerry_model::Nonce;
 use skerry_model::policy::EngineKind;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
@@ -110,6 +110,14 @@ impl TransactionService {
         let gone = || Problem::new(ProblemKind::CollectionNotFound, "the collection of the work was deleted");
         let collection = listed.collection(&context.catalog, &at.collection).ok_or_else(gone)?.clone();
         check_timeline(&context, &collection, listed.timeline)?;
+        // The document would get the content of the earlier entry, and applying that entry would add it again.
+        if present.is_none()
+            && matches!((&write.edit, &write.base), (Edit::Put(_), Base::Whole(_)))
+            && let Some(earlier) = documents.earlier_work(Arc::clone(listed), at.clone()).await?
+        {
+            let detail = format!("the document does not exist: first apply or discard the earlier entry {earlier}");
+            return Err(Problem::new(ProblemKind::Refused, detail));
+        }
         let conditions = match &present {
             // An operation on a state does not depend on what was read.
             _ if context.catalog.engine(&collection.policy) == EngineKind::State && !write.is_create_only => {

@@ -79,23 +79,49 @@ pub(super) fn find(
     let object = |view: &Option<View>| view.as_ref().map(View::object).transpose().map(Option::unwrap_or_default);
     let late =
         LateWrite { write, seen: &object(&past.view)?, writer: &context.core.origin, time_ms: context.time_ms() };
-    if collection.schema.text.is_some() || rights.has_rule() {
-        let alone = late.forced_on(late.seen, &*engine)?.view;
-        rights.check_schema(past.view.as_ref(), alone.as_ref())?;
-        rights.judge(working.key(), past.view.as_ref(), alone.as_ref())?;
-    }
+    let alone = late.forced_on(late.seen, &*engine)?.view;
+    rights.check_schema(past.view.as_ref(), alone.as_ref())?;
+    rights.judge(working.key(), past.view.as_ref(), alone.as_ref())?;
     let resolver = context.resolver(&collection.policy)?;
+    // A save that is sent twice counts once, as it does within one epoch. A resolver would get both.
+    if matches!(write, Write::Put(_) | Write::Patch(_))
+        && resolver.is_none()
+        && alone == working.view
+        && alone != past.view
+        && is_last_writer(rows, rights, working)?
+    {
+        return Ok(Based::Rebased(None));
+    }
     let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(working.key().as_str());
     let content = working.view.as_ref().map(View::object).transpose()?;
+    let history = working.document().and_then(MergeDocument::json);
+    let deleted =
+        history.and_then(|history| history.before_deletes(chooser)).map(|(_, view)| view.object()).transpose()?;
     let present = Present {
         content: content.as_ref(),
-        deleted: None,
-        history: working.document().and_then(MergeDocument::json),
+        deleted: deleted.as_ref(),
+        history,
         engine: &*engine,
         chooser,
         text: &collection.text,
     };
     Ok(Based::Rebased(rebase(&late, &present, Mode::Automatic)?))
+}
+
+/// Whether a client of the core has written the newest version. An edge's equal items are other ones.
+fn is_last_writer(
+    rows: &dyn OrderedStore,
+    WriteRights { context, collection, .. }: WriteRights<'_>,
+    working: &WorkingDocument,
+) -> Result<bool, Problem> {
+    let origin = match working.versions.last() {
+        Some(unlogged) => Some(unlogged.origin.clone()),
+        None => {
+            let newest = read::newest(rows, collection.id, working.key()).map_err(|error| storage_problem(&error))?;
+            newest.map(|(_, newest)| newest.version.origin)
+        }
+    };
+    Ok(origin == Some(context.core.origin.name()))
 }
 
 /// An ETag consists of the timeline, the version and the plugin.

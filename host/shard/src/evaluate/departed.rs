@@ -1,7 +1,9 @@
 //! Judges the [creations of edges with selectors](skerry_channel::creation). If the core had the document before, the write is the save
 //! of a form whose document has left the edge. It has no base, so a merge would double its lists and texts.
 
-use serde_json::Value;
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value};
 use skerry_channel::creation::SelectedCreation;
 use skerry_model::document::View;
 use skerry_model::engine::{Delta, Engine};
@@ -26,7 +28,27 @@ pub(super) fn may_predate(
     Ok(head.epoch != Epoch::default() || epoch_up_to(rows, (collection, key, &head), cursor)?.is_some())
 }
 
-/// A change that creates a document which its edge has failed to see.
+/// The document before and after a change, as its writer saw it. `None` if the change builds on one that the core lacks.
+fn seen_and_left(
+    (collection, engine): (&Collection, &dyn Engine),
+    working: &WorkingDocument,
+    delta: &Delta,
+) -> Result<Option<[Map<String, Value>; 2]>, Problem> {
+    // Only the first change of a document builds on no other.
+    let (mut document, before) = match (engine.version_of(None, std::slice::from_ref(delta)), working.document()) {
+        (Some(_), _) => (engine.empty(), collection.template.clone()),
+        (None, Some(document)) if let Some(base) = document.built_on(delta, &BTreeMap::new()) => {
+            (document.scratch(), document.view_at(&base, Chooser::Lww)?.view)
+        }
+        (None, _) => return Ok(None),
+    };
+    document.merge(delta)?;
+    let left = document.left_by(delta).map(|left| document.view_at(&left, Chooser::Lww)).transpose()?;
+    let Some(after) = left.and_then(|left| left.view) else { return Ok(None) };
+    Ok(Some([before.as_ref().map(View::object).transpose()?.unwrap_or_default(), after.object()?]))
+}
+
+/// A change that creates a document which its edge has failed to see, or that builds only on such changes.
 pub(super) struct BlindSave {
     /// The document after the same PUT or PATCH at the core. `None` if the change does not tell.
     performed: Option<View>,
@@ -41,21 +63,16 @@ impl BlindSave {
         (frame, delta): (&[u8], &Delta),
     ) -> Result<Option<Self>, Problem> {
         let Some(present) = working.view.as_ref().filter(|_| !engine.delta_is_everything()) else { return Ok(None) };
-        // Only the first change of a document builds on no other.
-        let is_creation = engine.version_of(None, std::slice::from_ref(delta)).is_some();
-        let Some(SelectedCreation { method, cursor }) =
-            is_creation.then(|| SelectedCreation::in_frame(frame)).flatten()
-        else {
-            return Ok(None);
-        };
+        let Some(SelectedCreation { method, cursor }) = SelectedCreation::in_frame(frame) else { return Ok(None) };
         if !may_predate(rows, collection, working.key(), cursor).map_err(|error| storage_problem(&error))? {
             return Ok(None);
         }
-        let mut alone = engine.empty();
-        alone.merge(delta)?;
-        let Some(created) = alone.view(Chooser::Lww)?.view else { return Ok(None) };
-        let template = collection.template.as_ref().map(View::object).transpose()?.unwrap_or_default();
-        let performed = match method.performed(created.object()?, &template, present.object()?) {
+        let Some([before, after]) = seen_and_left((collection, engine), working, delta)? else { return Ok(None) };
+        let present = present.object()?;
+        if before == present {
+            return Ok(None);
+        }
+        let performed = match method.performed(after, &before, present) {
             Some(Value::Object(fields)) => Some(View::of(&fields)?),
             _ => None,
         };
@@ -68,7 +85,7 @@ impl BlindSave {
     }
 
     pub(super) fn refusal() -> Problem {
-        let detail = "the document exists outside the selectors of this edge, and the save names no base to merge with";
+        let detail = "the core has the document already, maybe outside the selectors of this edge, and the save names no base to merge with";
         Problem::new(ProblemKind::Refused, detail)
     }
 }

@@ -20,7 +20,7 @@ use super::reissue::Deduplication;
 use super::renew::renew_if_overgrown;
 use super::review::deltas_of_no_change;
 use super::working_document::NewView;
-use super::write::{list_twins, new_view, note_failure, repair, settled_view};
+use super::write::{new_view, note_failure, repair_and_list_twins, settled_view};
 use super::{Context, WorkingDocument, storage_problem};
 use crate::evaluate::limits::{BACKLOG_AGE_MS, LINKED_EPOCH_MAX, LINKED_VERSION_BYTES_MAX};
 use crate::messages::link::{LinkedChanges, LinkedContent, LinkedDocument, MergeOutcome, ViewHash, strict_version};
@@ -276,8 +276,7 @@ impl LinkedMerge<'_> {
         let resolver = context.resolver(&collection.policy)?;
         // Only the home repairs, so that clusters do not repair each other's repairs.
         if collection.is_home(context.cluster) {
-            repair(context, collection, working, resolver.as_ref(), before, deltas);
-            list_twins(context, collection, working, resolver.as_ref(), before, deltas);
+            repair_and_list_twins(context, collection, working, resolver.as_ref(), before, deltas);
         } else {
             deltas.extend(merge_document(working).clear_deleted(before, &context.core)?);
         }

@@ -29,7 +29,7 @@ use super::reissue::Deduplication;
 use super::renew::renew_if_overgrown;
 use super::rights::WriteRights;
 use super::schema::NextVersion;
-use super::write::{list_twins, repair, settled_view};
+use super::write::{repair, repair_and_list_twins, settled_view};
 use super::{Context, WorkingDocument, not_now};
 use crate::shard::DocumentId;
 use crate::shard::catalog::Collection;
@@ -416,11 +416,9 @@ impl DocumentPush<'_> {
                 changes,
                 &verdicts,
             )?);
-            repair(self.context, self.collection, working, self.resolver, &before, &mut deltas);
             // The equal items of a blind save are those that its form has shown.
-            if blind.is_none() {
-                list_twins(self.context, self.collection, working, self.resolver, &before, &mut deltas);
-            }
+            let conclude = if blind.is_some() { repair } else { repair_and_list_twins };
+            conclude(self.context, self.collection, working, self.resolver, &before, &mut deltas);
             let mut new = settled_view(self.context, self.collection, working, self.resolver, &mut deltas)?;
             if changes.len() == 1 {
                 new = self.rights.without_refused_confirmations(working, self.resolver, (&before, &mut deltas), new)?;

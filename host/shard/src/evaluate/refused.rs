@@ -1,7 +1,7 @@
 //! Evaluates [refused work](skerry_channel::refused): who may decide about it, what applying it writes, and whether an edge
 //! may still retry it.
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 use skerry_channel::change::Change;
 use skerry_channel::message::{Push, Refusal, Verdict};
 use skerry_channel::refused::{ALREADY_DECIDED, Base, Edit, LISTED_ELSEWHERE, RefusedWrite, Ticket};
@@ -10,7 +10,8 @@ use skerry_model::document::{self, View};
 use skerry_model::engine::Write;
 use skerry_model::engine::json::texts;
 use skerry_model::engine::rebase::{
-    LateWrite, Mode, Present, cannot_apply, rebase, with_added_fields, with_chosen_fields, with_named_fields,
+    LateWrite, Mode, Present, as_edit_of_template, cannot_apply, created_by, rebase, with_added_fields,
+    with_chosen_fields, with_named_fields,
 };
 use skerry_model::policy::EngineKind;
 use skerry_model::problem::{Problem, ProblemKind};
@@ -99,7 +100,7 @@ pub fn restate(
 ) -> Result<Option<Write>, Problem> {
     let object = |view: Option<&View>| view.map(View::object).transpose();
     let content = object(present)?;
-    let write = match &refused.edit {
+    let mut write = match &refused.edit {
         _ if refused.is_create_only && present.is_some() => {
             return Err(cannot_apply("its document exists already").into());
         }
@@ -115,18 +116,21 @@ pub fn restate(
         return if fields.is_some() { Err(whole()) } else { Ok(Some(write)) };
     };
     let deleted = object(deleted.filter(|_| present.is_none()))?;
-    let seen = match (&refused.base, &refused.edit, &write) {
+    // The base of a further save has only the earlier saves, unless these have created the document.
+    let is_blind = match refused.cursor.filter(|_| present.is_some() && present != refused.base.view()) {
+        Some(cursor) => {
+            may_predate(rows, collection, &refused.at.key, cursor).map_err(|error| storage_problem(&error))?
+        }
+        None => false,
+    };
+    let seen = match (if is_blind { &Base::None } else { &refused.base }, &refused.edit, &write) {
         (Base::Named(named), _, Write::Patch(Value::Object(patch))) => {
             with_named_fields(patch, &named.object()?, content.clone().or_else(|| deleted.clone()).unwrap_or_default())
         }
         (Base::Named(_), ..) => return Err(cannot_apply("it has only a part of its base").into()),
         (Base::Whole(whole), ..) => whole.object()?,
         (Base::None, ..) if fields.is_some() => content.clone().or_else(|| deleted.clone()).unwrap_or_default(),
-        (Base::None, Edit::Put(_) | Edit::Patch(_), _)
-            if let Some((cursor, present)) = refused.cursor.zip(content.as_ref())
-                && may_predate(rows, collection, &refused.at.key, cursor)
-                    .map_err(|error| storage_problem(&error))? =>
-        {
+        (Base::None, Edit::Put(_) | Edit::Patch(_), _) if let Some(present) = content.as_ref().filter(|_| is_blind) => {
             let added = with_added_fields(&write, present).map_err(|others| needs_choice(&others))?;
             return Ok((added != *present).then_some(Write::Put(added)));
         }
@@ -139,8 +143,13 @@ pub fn restate(
                 Err(cannot_apply("it edits a text that has changed since").into())
             };
         }
-        (Base::None, ..) if present.is_none() || write == Write::Delete => return Ok(Some(write)),
-        (Base::None, ..) => Map::new(),
+        (Base::None, Edit::Delete, _) => return Ok(Some(write)),
+        (Base::None, ..) if present.is_none() => return Ok(Some(Write::Put(created_by(&write, &*engine)?))),
+        (Base::None, ..) => {
+            let (template, edit) = as_edit_of_template(&write, &*engine)?;
+            write = edit;
+            template
+        }
     };
     let write = match fields {
         Some(chosen) => Write::Put(with_chosen_fields(&write, &seen, chosen)?),
@@ -156,16 +165,19 @@ pub fn restate(
         text: &collection.text,
     };
     let late = LateWrite { write: &write, seen: &seen, writer: &replica.clone().into(), time_ms: context.time_ms() };
-    Ok(rebase(&late, &present, Mode::Apply)?.map(|rebased| rebased.write))
+    match rebase(&late, &present, Mode::Apply)?.map(|rebased| rebased.write) {
+        // A preview must also show the fields of the template.
+        Some(write @ Write::Put(_)) if content.is_none() => Ok(Some(Write::Put(created_by(&write, &*engine)?))),
+        write => Ok(write),
+    }
 }
 
 /// Without a base, nobody knows which of two values is the newer one.
 fn needs_choice(others: &[String]) -> Problem {
     let detail = format!(
         "the work cannot be applied as a whole, because it was saved while its document was outside the selectors of its edge, and has \
-         other values at {}: choose its fields, as in `skerry stranded apply ID --field {}`",
-        others.join(", "),
-        others[0]
+         other values at {}: choose its fields, as in `skerry stranded apply ID --field /NAME`",
+        others.join(", ")
     );
     Problem::new(ProblemKind::Refused, detail)
 }

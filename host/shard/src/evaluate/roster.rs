@@ -36,8 +36,11 @@ impl Context {
 
     /// The facts for an operation of the core itself, while a linked cluster may bring lost writes. Pausing that link lets the edges go
     /// on, because each edge remembers the rights that it has used. The restored core has forgotten which rights it has used.
-    pub(super) fn facts_for_own_operation(&self, collection: &Collection) -> Option<ClusterFacts> {
-        self.catalog.links.may_bring_lost_writes().then(|| self.facts_for(collection, true))
+    pub(super) fn facts_for_own_operation(&self, collection: &Collection) -> ClusterFacts {
+        match self.catalog.links.may_bring_lost_writes() {
+            true => self.facts_for(collection, true),
+            false => self.cluster_facts(collection),
+        }
     }
 
     fn facts_for(&self, collection: &Collection, is_catching_up: bool) -> ClusterFacts {

@@ -280,6 +280,7 @@ fn merge(
     let basis = Basis::new(chooser, !has_fallback).decided_by(decided_by);
     let basis = basis.comparing_answers(matches!(write, Write::Settle(_)) && context.catalog.compares_answers());
     let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
+    merge.set_cluster(context.facts_for_own_operation(collection));
     let circumstances = WriteContext {
         author: &context.core_in(collection),
         time_ms: context.time_ms(),
@@ -296,22 +297,13 @@ fn merge(
         Some((rebased, json)) => {
             json.apply_rebased(rebased, &circumstances, basis, 0).inspect_err(|_| working.merge = None)
         }
-        None => match context.facts_for_own_operation(collection) {
-            Some(facts) => {
-                merge.set_cluster(facts);
-                let written = merge.apply_seen(write, &circumstances, basis);
-                merge.set_cluster(context.cluster_facts(collection));
-                written
-            }
-            None => merge.apply_seen(write, &circumstances, basis),
-        },
+        None => merge.apply_seen(write, &circumstances, basis),
     };
     let Some(delta) = written? else { return Ok(false) };
     let mut deltas = vec![delta];
     let merged_into = before.as_ref().filter(|_| is_concurrent);
     if let Some(before) = merged_into {
-        repair(context, collection, working, resolver.as_ref(), before, &mut deltas);
-        list_twins(context, collection, working, resolver.as_ref(), before, &mut deltas);
+        repair_and_list_twins(context, collection, working, resolver.as_ref(), before, &mut deltas);
     }
     let new = settled_view(context, collection, working, resolver.as_ref(), &mut deltas).and_then(|mut new| {
         if let Some(before) = merged_into {
@@ -364,8 +356,8 @@ pub(super) fn repair(
     }
 }
 
-/// Lists a conflict where a merge has taken equal items of two writers for one, and adds that change to `deltas`.
-pub(super) fn list_twins(
+/// Makes the [`repair`], and lists a conflict where the merge has taken equal items of two writers for one.
+pub(super) fn repair_and_list_twins(
     context: &Context,
     collection: &Collection,
     working: &mut WorkingDocument,
@@ -373,6 +365,7 @@ pub(super) fn list_twins(
     before: &Version,
     deltas: &mut Vec<Delta>,
 ) {
+    repair(context, collection, working, resolver, before, deltas);
     let Some(document) = working.merge.as_mut().and_then(|merge| merge.as_json()) else { return };
     let chooser = chooser(&collection.policy, resolver).for_key(working.key.as_str());
     match document.list_twins(before, &context.core, chooser) {

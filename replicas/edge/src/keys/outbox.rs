@@ -178,9 +178,11 @@ impl OutboxEntry {
 
     /// Whether the change creates a document that later changes must not create in its place.
     pub(crate) fn is_sole_creation(&self) -> bool {
-        let saw_none =
-            matches!(self.operation, Operation::Put { seen: None, .. } | Operation::Patch { seen: None, .. });
-        self.create_only || (saw_none && self.ties.transaction.is_some())
+        self.create_only || (self.saw_no_document() && self.ties.transaction.is_some())
+    }
+
+    pub(crate) const fn saw_no_document(&self) -> bool {
+        matches!(self.operation, Operation::Put { seen: None, .. } | Operation::Patch { seen: None, .. })
     }
 
     pub(crate) fn change(&self) -> Result<Change, Error> {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use skerry_channel::creation::SelectedCreation;
 use skerry_channel::message::Collection;
+use skerry_model::document::View;
 use skerry_model::engine::rebase::CreationMethod;
 use skerry_model::engine::{Engine, MergeDocument, Write};
 use skerry_model::problem::Problem;
@@ -16,7 +17,7 @@ use skerry_model::{Epoch, ShardId};
 
 use super::document::object;
 use super::stored::StoredDocument;
-use super::{Answer, Error, PendingPhase, Replica, stored_value};
+use super::{Answer, Error, PendingPhase, Replica, RequestError, stored_value};
 use crate::keys::DocumentId;
 use crate::keys::cursor::CopyMode;
 use crate::keys::departed::{Departed, ROWS};
@@ -48,6 +49,22 @@ impl Replica {
         };
         let template = object(collection.template.as_ref())?.unwrap_or_default();
         Ok(Some(SelectedCreation { method: CreationMethod::of(write, &template), cursor }))
+    }
+
+    /// The mark of a further save, while the core has not sent the document. It knows as little of that document as the creation does.
+    pub(super) fn continued_creation(
+        &self,
+        place: &DocumentId,
+        write: &Write,
+        seen: Option<&View>,
+    ) -> Result<Option<SelectedCreation>, RequestError> {
+        let is_save = matches!(write, Write::Put(_) | Write::Patch(_)) && self.is_selected_by_content(place);
+        let Some(seen) = seen.filter(|_| is_save) else { return Ok(None) };
+        let Some(first) = self.outbox.of(place).first().copied() else { return Ok(None) };
+        let creation = SelectedCreation::in_frame(&self.outbox.entry(&self.table, first.slot)?.change);
+        let Some(SelectedCreation { cursor, .. }) = creation else { return Ok(None) };
+        let method = CreationMethod::of(write, &seen.object().map_err(Problem::from)?);
+        Ok(Some(SelectedCreation { method, cursor }))
     }
 
     pub(super) fn load_departed(&mut self) -> Result<(), Error> {

@@ -392,7 +392,7 @@ impl Replica {
     }
 
     /// Whether a document has such a change.
-    fn is_held(&self, place: &DocumentId) -> bool {
+    pub(super) fn is_held(&self, place: &DocumentId) -> bool {
         self.outbox.of(place).iter().any(|pending| self.waits_for_core(*pending))
     }
 

@@ -534,6 +534,12 @@ impl Replica {
     /// Removes the accepted changes of a document from the pending ones, and keeps their operations for a while.
     pub(super) fn keep_accepted(&mut self, place: &DocumentId) -> Result<(), Error> {
         self.retain_accepted(place)?;
+        // No feed may ever bring them, and the unsent changes build on them.
+        if self.outbox.last_of(place).is_some_and(|last| last.phase == PendingPhase::Waiting)
+            && self.head(place)?.is_none()
+        {
+            self.save_whole_bases(place)?;
+        }
         for pending in self.outbox.of(place).into_iter().filter(|pending| pending.phase == PendingPhase::Accepted) {
             self.keep(place, pending.slot)?;
         }
@@ -890,7 +896,7 @@ impl Replica {
             self.note_guessed_view(place);
             self.retain_history(place, &stored)?;
         }
-        self.save_bases_of_splices(place)?;
+        self.save_whole_bases(place)?;
         self.forget_published(place, &mut stored);
         self.live.forget(place);
         let known = self.known.clone();

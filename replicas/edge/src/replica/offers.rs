@@ -4,10 +4,10 @@
 //! Work that the core may have is not offered: it would count twice. Nor is a settlement, whose conflict only this edge knew.
 
 use skerry_channel::creation::SelectedCreation;
-use skerry_channel::envelope;
 use skerry_channel::limits::{OFFERED_BYTES_MAX, OFFERS_MAX, REFUSAL_CHARS_MAX, REPORTED_TICKETS_MAX};
 use skerry_channel::message::Refusal;
 use skerry_channel::refused::{Base, Edit, RefusedWork, RefusedWrite, Ticket, WorkFate, WorkReport};
+use skerry_channel::{envelope, reissue};
 use skerry_model::compat::reason::Reason;
 use skerry_model::request::Address;
 use skerry_model::{ClusterId, Nonce};
@@ -239,7 +239,9 @@ impl Replica {
 
 fn can_be_offered(Stranded { entry, refusal, .. }: &Stranded) -> bool {
     let is_in_doubt = Reason::of_stranded(&refusal.detail) == Some(Reason::InDoubt);
-    let core_may_have_it = is_in_doubt || refusal.kind == RESTORED || entry.withdrawn.is_some();
+    // A linked cluster that is away may have the original of a reissue.
+    let is_reissue = !reissue::originals(&entry.change).is_empty();
+    let core_may_have_it = is_in_doubt || is_reissue || refusal.kind == RESTORED || entry.withdrawn.is_some();
     !core_may_have_it && !matches!(entry.operation, Operation::Settle { .. } | Operation::Nothing)
 }
 
@@ -252,7 +254,7 @@ fn refused_write(at: Address, entry: &OutboxEntry) -> Option<RefusedWrite> {
         Operation::Operate { operation, texts } => (whole, Edit::Operation(operation, texts)),
         Operation::Settle { .. } | Operation::Nothing => return None,
     };
-    let cursor = SelectedCreation::in_frame(&entry.change).map(|creation| creation.cursor).filter(|_| base.is_none());
+    let cursor = SelectedCreation::in_frame(&entry.change).map(|creation| creation.cursor);
     Some(RefusedWrite { at, base: base.unwrap_or(Base::None), edit, is_create_only: entry.create_only, cursor })
 }
 

@@ -29,7 +29,7 @@ pub(super) const COLLECTION_GONE: &str = "collection-gone";
 pub(super) const RESTORED: &str = "restored";
 
 /// In the core's refusal of a follow-up, these words stand before the hash or the number of the change that it lacks.
-const BUILDS_ON: &str = "builds on ";
+pub(super) const BUILDS_ON: &str = "builds on ";
 /// In the reason of a follow-up, these words stand before the reason of the change that was refused first.
 const FIRST_REASON: &str = "; the first refusal was: ";
 
@@ -336,7 +336,7 @@ impl Replica {
     /// Strands all unsent changes of some documents.
     pub(super) fn strand_unsent(&mut self, of: impl Fn(&DocumentId) -> bool, reason: &Refusal) -> Result<(), Error> {
         for place in self.outbox.documents(&self.table, of)? {
-            self.save_bases_of_splices(&place)?;
+            self.save_whole_bases(&place)?;
             for pending in self.outbox.of(&place).into_iter().filter(|pending| pending.phase == PendingPhase::Waiting) {
                 self.strand(pending.slot, self.outbox.entry(&self.table, pending.slot)?, reason.clone())?;
             }

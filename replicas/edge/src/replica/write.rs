@@ -150,6 +150,7 @@ impl Replica {
         let create_only = request.conditions.if_none_match == Some(Match::Any);
         let creation = match may_have_left && !create_only {
             true => self.selected_creation(&target.collection, target.shard, &request.write)?,
+            false if stored.head.is_none() => self.continued_creation(&target.place, &request.write, seen)?,
             false => None,
         };
         self.prepare_change(target, stored, shown.as_ref(), evaluated, FrameMarks { create_only, creation })
@@ -275,10 +276,11 @@ impl Replica {
     ) -> Result<PreparedWrite, RequestError> {
         let was_visible = shown.is_some_and(|shown| shown.view.is_some());
         let EvaluatedWrite { document, delta, operation, seen, time_ms, branch } = evaluated;
-        let Some(delta) = delta else {
+        let unchanged = |target: WriteTarget| {
             let stamp = shown.and_then(|shown| shown.stamp(&self.known, &target.collection));
-            return Ok(PreparedWrite::Unchanged(target.place, stamp));
+            Ok(PreparedWrite::Unchanged(target.place, stamp))
         };
+        let Some(delta) = delta else { return unchanged(target) };
         let present = stored.head.as_ref().map_or(Epoch::default(), |head| head.epoch);
         // A write to a committed view builds on no unsent change.
         let is_committed = shown.is_some_and(|shown| shown.state == VersionState::Committed);
@@ -294,6 +296,10 @@ impl Replica {
             })?,
         };
         let before = shown.and_then(|shown| shown.view.as_ref());
+        // A detour could not tell a save that was sent twice from two edits.
+        if branch.is_some() && outcome.viewed.view.as_ref() == before && self.is_last_save(&target.place, &operation)? {
+            return unchanged(target);
+        }
         self.known.check_selectors(&target.collection, &target.place.key, before, outcome.viewed.view.as_ref())?;
         let change = self.checked((&target.collection, &target.place.key), change, &|| match (&document, &branch) {
             (WrittenDocument::Merged(document), Some((before, left))) => {
@@ -304,13 +310,16 @@ impl Replica {
             }
             _ => Ok((shown.and_then(|shown| shown.view.clone()), outcome.viewed.view.clone())),
         })?;
-        let seen = match &operation {
-            // The change will be reapplied, and positions in texts may have changed by then.
-            Operation::Operate { .. } if epoch != present && !target.engine.delta_is_everything() => {
-                branch.as_ref().map_or(before, |(seen, _)| seen.as_ref()).cloned()
-            }
-            _ => seen,
+        // The change will be reapplied, and the version that its writer saw is in no history.
+        let is_detoured =
+            || epoch != present || self.outbox.outdates_next(&target.place) || self.is_held(&target.place);
+        let base = branch.as_ref().map_or(before, |(seen, _)| seen.as_ref());
+        let needs_base = match &operation {
+            Operation::Operate { .. } => !target.engine.delta_is_everything(),
+            Operation::Patch { .. } => base.is_some_and(|base| base.bytes().len() <= limits::WHOLE_BASE_BYTES_MAX),
+            _ => false,
         };
+        let seen = if needs_base && is_detoured() { base.cloned() } else { seen };
         let recreates = self.recreates(&target.place, stored.head.as_ref(), shown)?;
         let entry = OutboxEntry {
             seen,
@@ -327,6 +336,14 @@ impl Replica {
         let added_files = added_files(before, outcome.viewed.view.as_ref());
         let prepared = PreparedChange { target, stored, entry, outcome, cached, version, was_visible, added_files };
         Ok(PreparedWrite::Changed(Box::new(prepared)))
+    }
+
+    /// Whether the last pending change to a document is this PUT or patch, with the same base.
+    fn is_last_save(&self, place: &DocumentId, operation: &Operation) -> Result<bool, Error> {
+        let is_save = matches!(operation, Operation::Put { .. } | Operation::Patch { .. });
+        let last = self.outbox.last_of(place).filter(|_| is_save);
+        let last = last.map(|last| self.outbox.entry(&self.table, last.slot)).transpose()?;
+        Ok(last.is_some_and(|last| last.operation == *operation))
     }
 
     pub(super) fn stage_change(

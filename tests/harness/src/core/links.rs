@@ -106,6 +106,12 @@ impl Core {
         std::iter::successors(next(None), |last| next(Some(last.id()))).collect()
     }
 
+    /// The cluster that a restore makes of this backup.
+    #[must_use]
+    pub fn restored(&self) -> Self {
+        Self { timeline: Timeline::from_bytes([0xee; 16]), now_ms: self.now_ms + 1, renews: self.renews, ..self.copy() }
+    }
+
     /// The same cluster after its next start, on a copy of its folder.
     #[must_use]
     pub fn copy(&self) -> Self {

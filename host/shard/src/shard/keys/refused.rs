@@ -100,6 +100,26 @@ pub fn read(rows: &dyn OrderedStore, id: Nonce) -> Result<Option<ListedWork>, Er
     Ok(rows.get(&key(RowKind::RefusedWork, id))?.map(|row| super::decode("refused work", &row)).transpose()?)
 }
 
+/// The first entry in this shard that the same edge has offered for a document before the `later` one.
+///
+/// # Errors
+/// When a row cannot be read, or decoded.
+#[doc(hidden)]
+pub fn earlier_for(rows: &dyn OrderedStore, later: &ListedWork, at: &Address) -> Result<Option<Nonce>, Error> {
+    let all = KeyRange::prefix(of_writer(RowKind::RefusedByOwner, &later.writer));
+    let earlier = all.behind(counted_key(RowKind::RefusedByOwner, &later.writer, later.id), Direction::Backward);
+    for (counted, _) in rows.scan(&earlier, Limit::rows(LISTED_WORK_MAX), Direction::Forward)? {
+        let id = counted.last_chunk().ok_or_else(|| super::malformed("size of refused work", &counted))?;
+        if let Some(ListedWork { id, replica, work, .. }) = read(rows, Nonce::from_bytes(*id))?
+            && replica == later.replica
+            && work.writes.iter().any(|write| write.at == *at)
+        {
+            return Ok(Some(id));
+        }
+    }
+    Ok(None)
+}
+
 /// The first entry after an id.
 ///
 /// # Errors

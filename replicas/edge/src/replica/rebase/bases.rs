@@ -1,6 +1,8 @@
 //! Saves the bases of unsent changes while the history still has them. Most entries of the outbox have only a part of their base, because
 //! they are merged by that history.
 
+use std::collections::BTreeMap;
+
 use serde_bytes::ByteArray;
 use serde_json::Value;
 use skerry_channel::message::Collection;
@@ -9,6 +11,7 @@ use skerry_model::document::{self, View};
 use skerry_model::engine::MergeDocument;
 use skerry_model::engine::json::{splices_between, texts};
 use skerry_model::engine::rebase::with_named_fields;
+use skerry_model::policy::Chooser;
 
 use super::content::needs_whole_document;
 use crate::keys::DocumentId;
@@ -26,22 +29,30 @@ pub(super) enum Loss<'a> {
     Refusal,
 }
 
-type Pending = (PendingChange, OutboxEntry);
+pub(super) type Pending = (PendingChange, OutboxEntry);
 
 impl Replica {
-    /// The positions of a splice mean nothing without the text that its writer saw.
-    pub(in crate::replica) fn save_bases_of_splices(&mut self, place: &DocumentId) -> Result<(), Error> {
-        let collection = self.known.by_id(place.collection).filter(|it| !it.text.is_empty()).cloned();
-        let Some((collection, engine)) = collection.zip(self.engines.get(&place.collection)) else { return Ok(()) };
+    /// Call it before changes to a document are stranded, or lose its history. The positions of a splice mean nothing without the text that
+    /// its writer saw, and the fields of a patch do not show where its items have moved.
+    pub(in crate::replica) fn save_whole_bases(&mut self, place: &DocumentId) -> Result<(), Error> {
         let stored = self.pending_of(place)?;
-        if !stored.iter().any(|(_, entry)| lacks_base(entry, Loss::Refusal)) {
+        let mut changes = stored.clone();
+        self.add_whole_bases(place, &mut changes)?;
+        self.put_changed(place, &changes, &stored);
+        Ok(())
+    }
+
+    /// `changes` are all pending changes to the document.
+    pub(super) fn add_whole_bases(&self, place: &DocumentId, changes: &mut [Pending]) -> Result<(), Error> {
+        let known = self.known.by_id(place.collection).zip(self.engines.get(&place.collection));
+        let Some((collection, engine)) = known.filter(|(_, engine)| !engine.delta_is_everything()) else {
+            return Ok(());
+        };
+        if !changes.iter().any(|(_, entry)| lacks_base(entry, Loss::Refusal)) {
             return Ok(());
         }
         let Ok((_, published)) = self.published(place, engine.as_ref()) else { return Ok(()) };
-        let mut changes = stored.clone();
-        self.save_bases(&collection, &place.key, published, Loss::Refusal, &mut changes)?;
-        self.put_changed(place, &changes, &stored);
-        Ok(())
+        self.save_bases(collection, &place.key, published, Loss::Refusal, changes)
     }
 
     pub(super) fn put_changed(&mut self, place: &DocumentId, changes: &[Pending], stored: &[Pending]) {
@@ -52,8 +63,8 @@ impl Replica {
         }
     }
 
-    /// Merges the pending changes into the published `document`, and gives each one that needs it the view from before. If others have
-    /// changed the document, a delete has no effect in the next epoch, because it must not remove changes that its writer has not seen.
+    /// Merges the pending changes into the published `document`, and gives each one that needs it the view from before. A delete gets that
+    /// view at the end of an epoch, because it must not remove changes that its writer has not seen.
     pub(super) fn save_bases(
         &self,
         collection: &Collection,
@@ -64,7 +75,7 @@ impl Replica {
     ) -> Result<(), Error> {
         let is_json = document.as_json().is_some();
         let is_due = |entry: &OutboxEntry, loss: Loss<'_>| match (&entry.operation, loss) {
-            (Operation::Delete, Loss::Epoch(_)) => true,
+            (Operation::Delete, Loss::Epoch(_)) => entry.seen.is_none() && !entry.replayed,
             _ => is_json && lacks_base(entry, loss),
         };
         if !changes.iter().any(|(_, entry)| is_due(entry, loss)) {
@@ -76,18 +87,34 @@ impl Replica {
         for (_, entry) in changes {
             let is_due =
                 is_due(entry, loss) && (brought_back.is_none() || is_due(entry, Loss::Epoch(brought_back.as_ref())));
-            let before = if is_due { view(document.as_ref()) } else { None };
+            let delta = entry.change()?.delta;
+            let before = match (&entry.operation, loss) {
+                _ if !is_due => None,
+                (Operation::Patch { .. }, Loss::Refusal) => {
+                    document.built_on(&delta, &BTreeMap::new()).and_then(|base| {
+                        let at_base = |chooser: Chooser<'_>| document.view_at(&base, chooser).map(Into::into);
+                        self.outcome_of(collection, key, &at_base).ok()?.viewed.view
+                    })
+                }
+                _ => view(document.as_ref()),
+            };
             // The document may have the edit already, if a restored core has lost it. Then it cannot be told from the
             // document what the writer saw.
-            let is_new = document.merge(&entry.change()?.delta).unwrap_or(false);
+            let is_new = document.merge(&delta).unwrap_or(false);
             match (&entry.operation, loss, before) {
-                (Operation::Delete, Loss::Epoch(next), before) if before.as_ref() != next => {
-                    entry.operation = Operation::Nothing;
+                (Operation::Delete, _, before) if is_due => {
+                    let is_overruled = is_new && view(document.as_ref()).is_some();
+                    entry.seen = before.filter(|_| !is_overruled);
+                    if entry.seen.is_none() {
+                        entry.operation = Operation::Nothing;
+                    }
                 }
                 (_, Loss::Refusal, Some(before)) if before.bytes().len() > WHOLE_BASE_BYTES_MAX => {}
                 (Operation::Patch { patch, seen: Some(named) }, _, Some(before)) if is_new => {
                     entry.seen = base_of_patch(patch, named, &before).ok();
-                    brought_back = view(document.as_ref());
+                    if let Loss::Epoch(_) = loss {
+                        brought_back = view(document.as_ref());
+                    }
                 }
                 (Operation::Operate { .. }, _, Some(before)) if is_new => {
                     if let Some(operation) =
@@ -109,7 +136,7 @@ fn lacks_base(entry: &OutboxEntry, loss: Loss<'_>) -> bool {
         && match (&entry.operation, loss) {
             (Operation::Operate { .. }, _) => true,
             (operation, Loss::Epoch(next)) => needs_whole_document(operation, next),
-            (_, Loss::Refusal) => false,
+            (operation, Loss::Refusal) => matches!(operation, Operation::Patch { seen: Some(_), .. }),
         }
 }
 

@@ -2,14 +2,17 @@
 //!
 //! The outbox keeps the original operation and its base, so that each further detour starts from what the writer did.
 
+use std::sync::Arc;
+
 use serde_json::{Map, Value};
 use skerry_channel::creation::SelectedCreation;
 use skerry_channel::message::Collection;
 use skerry_model::DocumentKey;
 use skerry_model::document::{self, View};
-use skerry_model::engine::json::{JsonDocument, spliced, splices_between, texts};
+use skerry_model::engine::json::{spliced, splices_between, texts};
 use skerry_model::engine::rebase::{
-    LateWrite, Mode, Present, named_fields, rebase, with_added_fields, with_named_fields,
+    LateWrite, Mode, Present, Run, as_edit_of_template, edits_missing_value, named_fields, rebase, with_added_fields,
+    with_named_fields,
 };
 use skerry_model::engine::{Basis, Delta, Engine, MergeDocument, Write, WriteContext};
 use skerry_model::policy::Chooser;
@@ -20,8 +23,9 @@ use crate::limits::WHOLE_BASE_BYTES_MAX;
 use crate::replica::decider::Decider;
 use crate::replica::document::{EvaluatedView, object};
 use crate::replica::rule::KnownRule;
+use crate::replica::stranded::BUILDS_ON;
 use crate::replica::write::{candidates, json};
-use crate::replica::{Answer, Replica};
+use crate::replica::{Answer, Replica, Resolvers, StrandedId};
 
 type Fields = Map<String, Value>;
 
@@ -54,9 +58,15 @@ pub(super) struct PresentVersion<'a> {
     engine: &'a dyn Engine,
     decider: Decider,
     rule: Option<KnownRule>,
+    schema: Option<&'a View>,
+    resolvers: Arc<dyn Resolvers>,
     pub(super) view: Option<View>,
     /// Whether the writer may have seen changes that the core has refused or lost.
     pub(super) lacks_base: bool,
+    /// The latest stranded change that the writer may have seen.
+    pub(super) stranded: Option<StrandedId>,
+    /// Whether the core has had the document to which the change belongs.
+    pub(super) has_existed: bool,
     is_decided: bool,
     has_legacy_core: bool,
     protocol: Option<u16>,
@@ -80,8 +90,12 @@ impl Replica {
             engine,
             decider: self.decider(collection),
             rule: self.write_rule(collection),
+            schema: collection.schema.as_ref(),
+            resolvers: Arc::clone(&self.resolvers),
             view,
             lacks_base: false,
+            stranded: None,
+            has_existed: false,
             is_decided,
             has_legacy_core: self.identity.has_legacy_core(),
             protocol: self.identity.protocol,
@@ -96,12 +110,16 @@ impl PresentVersion<'_> {
         &self,
         document: &mut dyn MergeDocument,
         entry: &OutboxEntry,
-        mode: Mode,
+        (mode, run): (Mode, &mut Run),
         context: &WriteContext<'_>,
     ) -> Answer<Reapplied> {
         let basis = self.decider.basis(self.key, self.is_decided, self.protocol);
-        let content = object(self.view.as_ref())?;
-        let intent = self.intent(entry, content.as_ref(), mode)?;
+        // An edit of the last version before a delete brings the document back, with the times and the conflicts of its values.
+        let is_edit = !entry.saw_no_document() && !matches!(entry.operation, Operation::Delete | Operation::Nothing);
+        let json = document.json().filter(|_| is_edit && self.has_existed);
+        let (revived, last) = json.and_then(|json| json.before_deletes(self.decider.chooser(self.key))).unzip();
+        let content = object(self.view.as_ref().or(last.as_ref()))?;
+        let intent = self.intent(entry, content.as_ref(), (mode, run), basis)?;
         let Some((Intent { write, seen }, json)) = intent.zip(document.as_json()) else {
             return self.apply_unmerged(document, entry, mode, context, basis);
         };
@@ -115,8 +133,16 @@ impl PresentVersion<'_> {
             };
             Ok(Reapplied { operation, seen: entry.seen.clone(), delta })
         };
+        // The write would bring a part of the stranded change into the document, or be undone when a person applies that change.
+        if let Some((earlier, content)) = self.stranded.zip(content.as_ref()).filter(|_| mode == Mode::Automatic)
+            && let Some(path) = edits_missing_value(&late, content)
+        {
+            let detail = format!("it edits {path}, and {BUILDS_ON}the stranded change {earlier}");
+            return Err(Problem::new(ProblemKind::Refused, detail));
+        }
         // The resolver is missing here, so the core decides.
         if matches!(self.decider, Decider::Missing(_))
+            && revived.is_none()
             && content.as_ref().is_some_and(|content| *content != seen)
             && write != Write::Delete
         {
@@ -130,11 +156,11 @@ impl PresentVersion<'_> {
             }
         }
         // No value can be later than the write if the document is as its writer saw it.
-        let is_contested = |json: &JsonDocument| content.as_ref() != Some(&seen) || json.has_listed_losers();
+        let is_contested = content.as_ref() != Some(&seen) || json.has_listed_losers() || run.seen().is_some();
         let present = Present {
             content: content.as_ref(),
             deleted: None,
-            history: Some(&*json).filter(|_| mode == Mode::Automatic && is_contested(json) && self.may_lose(&late)),
+            history: Some(&*json).filter(|_| mode == Mode::Automatic && is_contested && self.may_lose(&late)),
             engine: self.engine,
             chooser: match write {
                 // A resolver would merge whole texts, and so bring the words of those changes into the document.
@@ -143,26 +169,42 @@ impl PresentVersion<'_> {
             },
             text: self.text,
         };
-        let Some(rebased) = rebase(&late, &present, mode)? else { return kept(None) };
-        let context = WriteContext { seen: content.as_ref(), ..*context };
+        let rebased = if mode == Mode::Automatic { run.rebase(&late, &present) } else { rebase(&late, &present, mode) };
+        let Some(rebased) = rebased? else { return kept(None) };
+        let context = WriteContext { base: revived.as_ref(), seen: content.as_ref(), ..*context };
         kept(json.apply_rebased(&rebased, &context, basis, self.now_ms)?)
     }
 
     /// Whether a write may lose against later values. Otherwise it counts as the latest one, so that the core sees all its values.
     ///
-    /// A legacy core takes no list of losers, so a value that lost would vanish. And no core asks the write rule about such a value.
+    /// A legacy core takes no list of losers, so a value that lost would vanish. And no core checks such a value against the write rule or
+    /// the schema.
     fn may_lose(&self, late: &LateWrite<'_>) -> bool {
-        let allows = |rule: &KnownRule| {
+        let passes = || {
             let before = View::of(late.seen).ok()?;
             let after = late.forced_on(late.seen, self.engine).ok()?.view;
-            rule.verdict(self.key, Some(&before), after.as_ref())?.ok()
+            if let Some(schema) = self.schema {
+                self.resolvers.check_write(schema, Some(&before), after.as_ref()).ok()?;
+            }
+            self.rule.as_ref().map_or(Some(()), |rule| rule.verdict(self.key, Some(&before), after.as_ref())?.ok())
         };
-        !self.has_legacy_core && self.rule.as_ref().is_none_or(|rule| allows(rule).is_some())
+        let is_unchecked = self.rule.is_none() && self.schema.is_none();
+        !self.has_legacy_core && (is_unchecked || passes().is_some())
     }
 
     /// `None` if the change has no base to merge against.
-    fn intent(&self, entry: &OutboxEntry, content: Option<&Fields>, mode: Mode) -> Answer<Option<Intent>> {
+    fn intent(
+        &self,
+        entry: &OutboxEntry,
+        content: Option<&Fields>,
+        (mode, run): (Mode, &Run),
+        basis: Basis<'_>,
+    ) -> Answer<Option<Intent>> {
+        if self.is_stale(entry) {
+            return Ok(None);
+        }
         let whole = object(entry.seen.as_ref())?;
+        let meets_creation = content.is_some() && !self.engine.delta_is_everything();
         Ok(match &entry.operation {
             Operation::Put { document, seen: Some(seen) } => {
                 let seen = seen.object()?;
@@ -173,8 +215,18 @@ impl PresentVersion<'_> {
             Operation::Patch { patch, seen: Some(named) } => {
                 let patch = document::parse(patch)?;
                 let named = named.object()?;
-                let seen = whole.or_else(|| Some(with_named_fields(&patch, &named, content?.clone())));
+                // A document that the core never had gets only the fields of the patch.
+                let whole = whole.filter(|_| content.is_some() || self.has_existed || basis.may_merge_documents());
+                let continued = || run.seen().filter(|seen| named_fields(&patch, seen) == named).cloned();
+                let seen =
+                    whole.or_else(continued).or_else(|| Some(with_named_fields(&patch, &named, content?.clone())));
                 seen.map(|seen| Intent { write: Write::Patch(patch.into()), seen })
+            }
+            Operation::Put { document, seen: None } if meets_creation => {
+                Some(self.creation(&Write::Put(document.object()?))?)
+            }
+            Operation::Patch { patch, seen: None } if meets_creation => {
+                Some(self.creation(&Write::Patch(document::parse(patch)?.into()))?)
             }
             Operation::Operate { operation, .. } => {
                 let write = Write::Operation(serde_json::from_slice(operation).map_err(document::Error::Syntax)?);
@@ -194,6 +246,11 @@ impl PresentVersion<'_> {
         })
     }
 
+    fn creation(&self, write: &Write) -> Answer<Intent> {
+        let (seen, write) = as_edit_of_template(write, self.engine)?;
+        Ok(Intent { write, seen })
+    }
+
     /// Applies the operation as if its writer had seen this version.
     fn apply_unmerged(
         &self,
@@ -207,10 +264,14 @@ impl PresentVersion<'_> {
             (Operation::Settle { settlement, .. }, _) if mode == Mode::Retry => {
                 Operation::Settle { settlement: settlement.clone(), candidates: None }
             }
-            (Operation::Put { document, seen: None }, Some(present)) if may_be_stale(entry) => {
+            // It must not delete changes that its writer has not seen.
+            (Operation::Delete, shown) if mode == Mode::Automatic && entry.seen.is_some() && entry.seen != *shown => {
+                Operation::Nothing
+            }
+            (Operation::Put { document, .. }, Some(present)) if self.is_stale(entry) => {
                 adding(&Write::Put(document.object()?), present)?
             }
-            (Operation::Patch { patch, seen: None }, Some(present)) if may_be_stale(entry) => {
+            (Operation::Patch { patch, .. }, Some(present)) if self.is_stale(entry) => {
                 adding(&Write::Patch(document::parse(patch)?.into()), present)?
             }
             (other, _) => other.clone(),
@@ -218,11 +279,12 @@ impl PresentVersion<'_> {
         let delta = apply_operation(document, &operation, None, self.view.as_ref(), context, basis)?;
         Ok(Reapplied { seen: whole_seen(&operation, self.view.as_ref(), basis), operation, delta })
     }
-}
 
-/// Whether a write that saw no document may be the save of one that had left the selectors.
-fn may_be_stale(entry: &OutboxEntry) -> bool {
-    SelectedCreation::in_frame(&entry.change).is_some()
+    /// Whether a write may be the save of a document that had left the selectors, or a further save on top of such a write.
+    fn is_stale(&self, entry: &OutboxEntry) -> bool {
+        let has_other_base = || self.lacks_base && self.view.is_some() && !is_as_seen(entry, self.view.as_ref());
+        SelectedCreation::in_frame(&entry.change).is_some() && (entry.saw_no_document() || has_other_base())
+    }
 }
 
 /// Without a base, nobody knows which of two values is the newer one. So such a save may only add fields.
@@ -317,8 +379,12 @@ pub(in crate::replica) fn named_view(
     patch.as_object().zip(fields).map(|(patch, fields)| View::of(&named_fields(patch, fields))).transpose()
 }
 
-/// Whether the writer of an operation may have seen this version of the document.
-pub(super) fn may_have_seen(operation: &Operation, view: Option<&View>) -> bool {
+/// Whether the writer of a change may have seen this version of the document.
+pub(super) fn is_as_seen(entry: &OutboxEntry, view: Option<&View>) -> bool {
+    may_have_seen(&entry.operation, view) && (entry.seen.is_none() || entry.seen.as_ref() == view)
+}
+
+fn may_have_seen(operation: &Operation, view: Option<&View>) -> bool {
     let parsed = |json: &[u8]| serde_json::from_slice::<Value>(json).ok().zip(object(view).ok());
     match operation {
         Operation::Put { seen, .. } => seen.as_ref() == view,

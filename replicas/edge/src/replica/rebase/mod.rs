@@ -44,6 +44,7 @@ use skerry_channel::push::verdicts::CHECK_BEFORE_RETRY;
 use skerry_model::compat::reason::IF_COPIED;
 use skerry_model::{Incarnation, Nonce, ShardId, VersionId};
 
+use self::bases::Pending;
 use self::classify::{Evidence, Fate, LocalChange, classify};
 use self::strategy::{EarlierChanges, ReapplyOn, ReapplyResult};
 use super::outbox::EVERYTHING;
@@ -71,7 +72,7 @@ impl Replica {
         for (slot, mut entry, Change { collection, key, epoch, .. }, fate) in changes {
             let place = DocumentId { collection, key };
             if matches!(fate, Fate::Refused(_)) && with_bases.insert(place.clone()) {
-                self.save_bases_of_splices(&place)?;
+                self.save_whole_bases(&place)?;
             }
             if outdated.contains(&place) || with_bases.contains(&place) {
                 // Stranding this change or an earlier one may have completed the entry.
@@ -151,8 +152,12 @@ impl Replica {
     pub(super) fn reapply_unsent(&mut self, id: ShardId) -> Result<PushOutcome, Error> {
         let entries = self.outbox.waiting(&self.table, id, EVERYTHING)?;
         let mut documents = BTreeMap::<DocumentId, EarlierChanges>::new();
+        let mut originals = BTreeMap::<DocumentId, Vec<Pending>>::new();
         for (slot, entry) in &entries {
             let place = entry.place()?;
+            if !originals.contains_key(&place) {
+                originals.insert(place.clone(), self.pending_of(&place)?);
+            }
             self.outbox.remove(&mut self.table, &place, *slot);
             self.live.forget(&place);
             documents.entry(place).or_default().last_position = slot.position;
@@ -169,7 +174,8 @@ impl Replica {
             let earlier = documents.entry(place.clone()).or_default();
             earlier.lost_creation.take_if(|_| entry.create_only);
             entry.lost_creation = entry.lost_creation.or(earlier.lost_creation);
-            match self.reapply_if_missing(&place, slot, &entry, earlier)? {
+            let originals = originals.get_mut(&place).expect("each document has its changes");
+            match self.reapply_with_base(&place, (slot, &mut entry), earlier, originals)? {
                 ReapplyResult::Made(document, mut made) => {
                     self.outdate_over_stub(&place, &mut made)?;
                     again += 1;
@@ -213,6 +219,35 @@ impl Replica {
             }
         }
         Ok(())
+    }
+
+    /// Whole bases can be large, so the `originals` of a document get them only once one of them would be stranded.
+    fn reapply_with_base(
+        &mut self,
+        place: &DocumentId,
+        (slot, entry): (OutboxSlot, &mut OutboxEntry),
+        earlier: &mut EarlierChanges,
+        originals: &mut [Pending],
+    ) -> Result<ReapplyResult, Error> {
+        let at = originals.binary_search_by_key(&slot.position, |(pending, _)| pending.slot.position);
+        let at = at.expect("the change was pending");
+        let take_base = |entry: &mut OutboxEntry, (_, original): &Pending| {
+            entry.operation = original.operation.clone();
+            entry.seen = original.seen.clone();
+        };
+        take_base(entry, &originals[at]);
+        let result = self.reapply_if_missing(place, slot, entry, earlier)?;
+        if !matches!(result, ReapplyResult::Stranded(_)) || std::mem::replace(&mut earlier.has_bases, true) {
+            return Ok(result);
+        }
+        let is_blind_splice = matches!(entry.operation, Operation::Operate { .. }) && entry.seen.is_none();
+        self.add_whole_bases(place, originals)?;
+        take_base(entry, &originals[at]);
+        if is_blind_splice && entry.seen.is_some() {
+            self.reapply_if_missing(place, slot, entry, earlier)
+        } else {
+            Ok(result)
+        }
     }
 
     fn reapply_if_missing(

@@ -119,13 +119,24 @@ impl Replica {
         stranded: &Stranded,
     ) -> Result<Option<OutboxEntry>, RequestError> {
         let is_json = self.engines.get(&place.collection).is_some_and(|engine| !engine.delta_is_everything());
-        if stranded.is_deleted && is_json && self.stored(place)?.shown().is_none_or(|shown| shown.view.is_none()) {
+        let lacks_document = is_json && self.stored(place)?.shown().is_none_or(|shown| shown.view.is_none());
+        if stranded.is_deleted && lacks_document {
             return Ok(None);
         }
         if let Some(creation) = stranded.entry.lost_creation.map(|position| OutboxSlot { position, ..slot }.into())
             && self.stranded_row(creation)?.is_some()
         {
             return Err(cannot_retry(&format!("first retry or discard {creation}, which created its document")));
+        }
+        // The document would get the content of the earlier change, and a retry of that change would add it again.
+        if lacks_document
+            && matches!(
+                stranded.entry.operation,
+                Operation::Put { seen: Some(_), .. } | Operation::Patch { seen: Some(_), .. }
+            )
+            && let Some(earlier) = self.stranded_before(place, slot).last().map(StrandedId::from)
+        {
+            return Err(cannot_retry(&format!("first retry or discard {earlier}, an earlier change of its document")));
         }
         if let Some(engine) = self.engines.get(&place.collection).filter(|engine| engine.delta_is_everything()) {
             let document = self.scratch(place, engine.as_ref())?;

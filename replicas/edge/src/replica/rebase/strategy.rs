@@ -7,18 +7,17 @@ use skerry_channel::creation::SelectedCreation;
 use skerry_channel::message::{Collection, Refusal};
 use skerry_channel::reissue::with_originals;
 use skerry_model::Epoch;
-use skerry_model::document::View;
-use skerry_model::engine::rebase::Mode;
+use skerry_model::engine::rebase::{Mode, Run};
 use skerry_model::engine::state::Renumbering;
-use skerry_model::engine::{Delta, MergeDocument, Repeated, Version, WriteContext};
+use skerry_model::engine::{Author, Delta, MergeDocument, Repeated, Version, WriteContext};
 use skerry_model::problem::{Problem, ProblemKind};
 
 use super::classify::LocalChange;
-use super::content::{Reapplied, apply_operation, may_have_seen};
+use super::content::{Reapplied, apply_operation, is_as_seen};
 use crate::keys::DocumentId;
 use crate::keys::outbox::{Operation, OutboxEntry};
 use crate::replica::document::EvaluatedView;
-use crate::replica::stranded::{COLLECTION_GONE, follows_lost_creation, refusal};
+use crate::replica::stranded::{COLLECTION_GONE, RESTORED, follows_lost_creation, in_doubt, refusal};
 use crate::replica::write::{FrameMarks, frame};
 use crate::replica::{Answer, Error, Replica, schema};
 
@@ -47,6 +46,11 @@ pub(super) struct EarlierChanges {
     pub(super) document: Option<Box<dyn MergeDocument>>,
     /// In the json engine: see [`MergeDocument::built_on`].
     versions: BTreeMap<Version, Version>,
+    /// Whether one of them was merged with content that its writer has not seen. The new versions then stand for no old ones.
+    has_diverged: bool,
+    run: Run,
+    /// Whether the remaining changes have got their whole bases.
+    pub(super) has_bases: bool,
     /// In the state engine: see [`MergeDocument::repeat`].
     pub(super) numbers: Renumbering,
     /// Set once a change belongs to an earlier document with this key. All later changes are then stranded too.
@@ -59,7 +63,7 @@ pub(super) struct EarlierChanges {
 
 impl EarlierChanges {
     pub(super) fn add(&mut self, document: Box<dyn MergeDocument>, old: &Delta, new: &Delta) {
-        self.versions.extend(document.left_by(old).zip(document.left_by(new)));
+        self.versions.extend(document.left_by(old).zip(document.left_by(new)).filter(|_| !self.has_diverged));
         self.document = Some(document);
     }
 }
@@ -78,6 +82,8 @@ struct RebaseTarget<'a> {
     document: Box<dyn MergeDocument>,
     epoch: Epoch,
     exists: bool,
+    /// Whether the core has sent a version, which may be a delete.
+    has_head: bool,
     /// The delete that a creation over a stub has seen.
     stub: Option<Version>,
 }
@@ -99,7 +105,7 @@ impl Replica {
             let detail = format!("It cannot be written here, since {reason}.");
             return Ok(ReapplyResult::Stranded(refusal(ProblemKind::NotWritableHere.name(), &detail)));
         }
-        let (earlier, mode, time_ms, original) = match on {
+        let (mut earlier, mode, time_ms, original) = match on {
             ReapplyOn::Present => (None, Mode::Retry, self.now_ms(), None),
             ReapplyOn::Seen(earlier) => (Some(earlier), Mode::Automatic, local.change.time_ms, Some(local.original())),
         };
@@ -116,47 +122,55 @@ impl Replica {
         if epoch == Epoch::ERASED {
             return Ok(ReapplyResult::Stranded(Refusal::erased()));
         }
+        present.stranded = self.stranded_before(place, local.slot).next().map(Into::into);
         // Within one epoch, only such changes are missing from the history.
-        present.lacks_base = epoch == local.change.epoch || self.stranded_before(place, local.slot).next().is_some();
+        present.lacks_base = epoch == local.change.epoch || present.stranded.is_some();
+        present.has_existed = head.is_some() && !entry.recreates;
         let stub = if entry.recreates { self.recreated_after(place)? } else { None };
-        let mut target = RebaseTarget { collection, document, epoch, exists: present.view.is_some(), stub };
-        // The core may have the document, and then this would be a second creation.
-        if !target.exists && head.is_none() && !saw_no_document(entry) && self.is_selected_by_content(place) {
-            return Ok(ReapplyResult::Stranded(left_selection()));
-        }
-        // The document of a covered change may be its own. Then the core decides.
-        if entry.create_only && target.exists && !(entry.covered && earlier.is_some()) {
-            return Ok(ReapplyResult::Stranded(Refusal::already_exists()));
+        let mut target = RebaseTarget {
+            collection,
+            document,
+            epoch,
+            exists: present.view.is_some(),
+            has_head: head.is_some(),
+            stub,
+        };
+        if let Some(refusal) = self.obstacle(place, local, &target, mode) {
+            return Ok(ReapplyResult::Stranded(refusal));
         }
         let (author, sequence) = (self.author(place.collection), self.next_sequence(local.slot.shard));
         let context = WriteContext { author: &author, time_ms, number: Some(sequence), base: None, seen: None };
-        let repeated =
-            earlier.map_or(Ok(Repeated::Impossible), |earlier| self.repeat(&mut target, local, &context, earlier));
+        let repeated = earlier
+            .as_deref_mut()
+            .map_or(Ok(Repeated::Impossible), |earlier| self.repeat(&mut target, local, &context, earlier));
         // A change that is repeated on the version that its writer saw does not know of a later delete.
         let is_by_content = matches!(repeated, Ok(Repeated::Impossible));
-        // Its base would create the document. That content is there twice once a link or another edge brings the document back.
-        let needs_document = match entry.operation {
-            Operation::Patch { seen: Some(_), .. } => mode == Mode::Automatic,
-            Operation::Operate { texts: Some(_), .. } => true,
-            _ => false,
-        };
-        if is_by_content && needs_document && head.is_none() && !target.exists {
-            let detail = "the core does not have the document, and the edit alone would create only a part of it: retry \
-                          when the document is back";
-            return Ok(ReapplyResult::Stranded(refusal(ProblemKind::DocumentNotFound.name(), detail)));
+        if let Some(refusal) = obstacle_by_content(local, &target, mode).filter(|_| is_by_content) {
+            return Ok(ReapplyResult::Stranded(refusal));
         }
+        let mut alone = EarlierChanges::default();
+        let earlier = earlier.unwrap_or(&mut alone);
+        let is_as_seen = is_as_seen(entry, present.view.as_ref());
+        // Others have written, although the earlier changes have left no trace of that. A delete must have seen all edits.
+        if is_delete_of_other_epoch(local, &target) && is_as_seen && earlier.has_diverged {
+            return Ok(ReapplyResult::Moot);
+        }
+        earlier.has_diverged |= is_by_content && !is_as_seen;
+        // A further save no longer builds on a creation once it is merged with the core's document.
+        let marks = self.marks_of(entry, entry.saw_no_document() || !is_by_content || head.is_none());
         let recreates = entry.recreates || (is_by_content && head.is_some_and(|head| head.view.is_none()));
         let result = repeated.and_then(|repeated| {
             let Reapplied { operation, seen, delta } = match repeated {
                 Repeated::Made(delta) => Reapplied::unchanged(entry, Some(delta)),
                 Repeated::Moot => Reapplied::unchanged(entry, None),
-                Repeated::Impossible => present.apply(target.document.as_mut(), entry, mode, &context)?,
+                Repeated::Impossible => {
+                    present.apply(target.document.as_mut(), entry, (mode, &mut earlier.run), &context)?
+                }
             };
             let Some(delta) = delta else { return Ok(ReapplyResult::Moot) };
             let (create_only, retry_of) = (entry.create_only, entry.retry_of.clone());
             let change = Change { sequence, epoch, time_ms, delta, original, ..local.change.clone() };
-            let frame =
-                with_originals(frame(&change, self.marks_of(entry))?, &local.originals()).map_err(schema::too_large)?;
+            let frame = with_originals(frame(&change, marks)?, &local.originals()).map_err(schema::too_large)?;
             // A retry is a new write. Any other reapplied change is a merge, which only the core judges.
             let frame = match change.original {
                 Some(_) => schema::marked_like(frame, &entry.change)?,
@@ -175,9 +189,39 @@ impl Replica {
         Ok(result.unwrap_or_else(|problem| ReapplyResult::Stranded(refusal(problem.kind.name(), &problem.detail))))
     }
 
+    /// Why no strategy may write the change.
+    fn obstacle(
+        &self,
+        place: &DocumentId,
+        local: &LocalChange<'_>,
+        target: &RebaseTarget<'_>,
+        mode: Mode,
+    ) -> Option<Refusal> {
+        let entry = local.entry;
+        // The core may have the document, and then this would be a second creation.
+        if !target.exists && !target.has_head && !entry.saw_no_document() && self.is_selected_by_content(place) {
+            return Some(left_selection());
+        }
+        // The document of a covered change may be its own. Then the core decides.
+        if entry.create_only && target.exists && !(entry.covered && mode == Mode::Automatic) {
+            return Some(Refusal::already_exists());
+        }
+        (mode == Mode::Automatic && self.copy_may_have_delivered(local, target.document.as_ref())).then(in_doubt)
+    }
+
+    /// A copy of this folder may have stayed at the former cluster, and have rebased the change there. The new cluster does not know it
+    /// by its hash then, and has no watermarks of the former one.
+    fn copy_may_have_delivered(&self, local: &LocalChange<'_>, document: &dyn MergeDocument) -> bool {
+        let incarnation = &local.entry.incarnation;
+        let author = || Author::new(self.identity.author_of(incarnation), incarnation);
+        self.identity.former_cluster(incarnation).is_some()
+            && !local.entry.replayed
+            && document.json().is_some_and(|json| json.may_have_rebased(&author(), local.change.time_ms))
+    }
+
     /// The cursor of a cluster that the edge has left says nothing about the order in this one.
-    fn marks_of(&self, entry: &OutboxEntry) -> FrameMarks {
-        let mut creation = SelectedCreation::in_frame(&entry.change);
+    fn marks_of(&self, entry: &OutboxEntry, may_be_blind: bool) -> FrameMarks {
+        let mut creation = SelectedCreation::in_frame(&entry.change).filter(|_| may_be_blind);
         for creation in creation.iter_mut().filter(|_| self.identity.former_cluster(&entry.incarnation).is_some()) {
             creation.cursor = SelectedCreation::UNKNOWN_CURSOR;
         }
@@ -232,7 +276,7 @@ impl Replica {
         earlier.replaced.clone().map_or(Ok(()), Err)?;
 
         // After a restore, the document may consist of changes that other edges have made to this very creation.
-        let is_recreation = entry.recreates && saw_no_document(entry) && !entry.replayed;
+        let is_recreation = entry.recreates && entry.saw_no_document() && !entry.replayed;
         let seen_at = |base: &Version| {
             self.outcome_of(target.collection, &change.key, &|chooser| {
                 target.document.view_at(base, chooser).map(Into::into)
@@ -262,16 +306,17 @@ impl Replica {
                 Strategy::ByContent
             });
         }
+        // As a change of its own, the start of the epoch would win with the time at which the epoch began.
+        if entry.saw_no_document() && change.epoch != target.epoch {
+            return Ok(Strategy::ByContent);
+        }
         let Some(base) = target.document.built_on(&change.delta, &earlier.versions) else {
             return Ok(Strategy::ByContent);
         };
         let seen = seen_at(&base);
         // Earlier changes may have been reapplied to other content than their writer saw.
-        let is_as_seen = |view: &Option<View>| {
-            may_have_seen(&entry.operation, view.as_ref()) && (entry.seen.is_none() || entry.seen == *view)
-        };
         Ok(match seen {
-            Ok(seen) if is_as_seen(&seen.viewed.view) => Strategy::AtBase(base, seen),
+            Ok(seen) if is_as_seen(entry, seen.viewed.view.as_ref()) => Strategy::AtBase(base, seen),
             _ => Strategy::ByContent,
         })
     }
@@ -289,8 +334,9 @@ impl Replica {
         let incarnation = self.view_incarnation.unwrap_or(self.identity.incarnation);
         let (author, time_ms) = (self.author_in(place.collection, incarnation), entry.change()?.time_ms);
         let context = WriteContext { author: &author, time_ms, number: None, base: None, seen: None };
-        let present = self.present(collection, &place.key, engine.as_ref(), scratch.as_ref());
-        let made = present.apply(scratch.as_mut(), entry, Mode::Automatic, &context);
+        let mut present = self.present(collection, &place.key, engine.as_ref(), scratch.as_ref());
+        present.has_existed = !entry.recreates;
+        let made = present.apply(scratch.as_mut(), entry, (Mode::Automatic, &mut Run::default()), &context);
         let is_made = made.is_ok_and(|made| made.delta.is_some());
         if is_made {
             *document = scratch;
@@ -299,8 +345,28 @@ impl Replica {
     }
 }
 
-const fn saw_no_document(entry: &OutboxEntry) -> bool {
-    matches!(entry.operation, Operation::Put { seen: None, .. } | Operation::Patch { seen: None, .. })
+/// Why the change cannot be merged by content.
+fn obstacle_by_content(local: &LocalChange<'_>, target: &RebaseTarget<'_>, mode: Mode) -> Option<Refusal> {
+    let entry = local.entry;
+    // Its base would create the document. That content is there twice once a link or another edge brings the document back.
+    let needs_document = match entry.operation {
+        Operation::Patch { seen: Some(_), .. } => mode == Mode::Automatic,
+        Operation::Operate { texts: Some(_), .. } => true,
+        _ => false,
+    };
+    if needs_document && !target.has_head && !target.exists {
+        let detail = "the core does not have the document, and the edit alone would create only a part of it: retry \
+                      when the document is back";
+        return Some(refusal(ProblemKind::DocumentNotFound.name(), detail));
+    }
+    // The edge does not know any more what the writer of an acknowledged delete saw.
+    let is_blind_delete = is_delete_of_other_epoch(local, target) && entry.replayed && entry.seen.is_none();
+    let detail = "the restored core has begun a new history of the document: retry if it is still to be deleted";
+    (is_blind_delete && target.exists && mode == Mode::Automatic).then(|| refusal(RESTORED, detail))
+}
+
+fn is_delete_of_other_epoch(local: &LocalChange<'_>, target: &RebaseTarget<'_>) -> bool {
+    local.entry.operation == Operation::Delete && local.change.epoch != target.epoch
 }
 
 pub(super) fn left_selection() -> Refusal {

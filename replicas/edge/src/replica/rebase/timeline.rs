@@ -140,6 +140,9 @@ impl Replica {
         catalog: Catalog,
     ) -> Result<(), Error> {
         self.forget_all_departed();
+        for place in self.outbox.documents(&self.table, |_| true)? {
+            self.save_whole_bases(&place)?;
+        }
         if let Some(left) = self.identity.home.filter(|left| left.cluster != found.cluster) {
             tracing::warn!(from = %left.cluster, to = %found.cluster, "this edge moves to a linked cluster");
             if !restored.linked.is_some_and(|linked| linked.has_lineages) {

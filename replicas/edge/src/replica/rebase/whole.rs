@@ -94,7 +94,7 @@ impl Replica {
 
     pub(in crate::replica) fn strand_waiting(&mut self, transaction: Positions, reason: &Refusal) -> Result<(), Error> {
         for slot in self.outbox.waiting_at(transaction) {
-            self.save_bases_of_splices(&self.outbox.entry(&self.table, slot)?.place()?)?;
+            self.save_whole_bases(&self.outbox.entry(&self.table, slot)?.place()?)?;
             let entry = self.outbox.entry(&self.table, slot)?;
             self.strand(slot, entry.clone(), reason.clone())?;
             if self.may_send(slot.shard) {

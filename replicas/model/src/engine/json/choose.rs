@@ -190,8 +190,13 @@ impl JsonDocument {
             if let (Some(merger), Chooser::Document(resolver, key)) = (merger, chooser) {
                 let computed = decision.questions.complete(merger, &self.settings, (resolver, key))?;
                 decision.blind = decision.blind.max(computed);
-                if decision.view.is_none() {
-                    decision.questions = decision.questions.of_deleted();
+                match &decision.view {
+                    None => decision.questions = decision.questions.of_deleted(),
+                    Some(_) if !decision.questions.paths().contains("") => {}
+                    Some(view) => {
+                        let present = view.object()?.into();
+                        decision.questions.present = merger.last_edit().map(|edit| merger.candidate(edit, present));
+                    }
                 }
             }
             if let Some((merger, view)) = merger.zip(decision.view.as_ref()) {

@@ -26,7 +26,7 @@ use super::table::same;
 /// Fields that usually identify an object, the most reliable one first.
 const IDENTIFYING: [&str; 7] = ["id", "_id", "uuid", "key", "sku", "code", "slug"];
 /// Those of them that name one thing. The others may name a kind of thing, of which a list can have two.
-pub(super) const UNIQUE_IDS: &[&str] = IDENTIFYING.split_at(3).0;
+pub(crate) const UNIQUE_IDS: &[&str] = IDENTIFYING.split_at(3).0;
 /// Fields that identify an object until it is renamed.
 const NAMING: [&str; 2] = ["name", "title"];
 /// Where values repeat, insertions and removals explain a change well by chance. They must do so this many times better

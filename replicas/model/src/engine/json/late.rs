@@ -129,7 +129,7 @@ struct Relation<'a> {
     is_gone: bool,
 }
 
-fn version_of(heads: impl IntoIterator<Item = ChangeHash>) -> Version {
+pub(super) fn version_of(heads: impl IntoIterator<Item = ChangeHash>) -> Version {
     SeenHeads { heads: heads.into_iter().collect(), ..SeenHeads::default() }.encode()
 }
 

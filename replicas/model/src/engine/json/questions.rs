@@ -108,6 +108,8 @@ pub(crate) struct Questions {
     /// Where three writes disagree, a replica that has only two of them may record a question about another pair. An answer has seen
     /// all three, so it also closes these ids.
     other_pairs: Vec<(String, QuestionId)>,
+    /// The document with its latest edit, if a question is about all of it.
+    pub(super) present: Option<Candidate>,
 }
 
 impl Questions {
@@ -220,12 +222,16 @@ impl Questions {
                 edits.for_each(|candidate| candidate.value = present.clone());
             }
             reasons.insert(conflict.path.clone(), reason);
-            match conflicts.iter_mut().find(|open| open.conflict.path == conflict.path) {
-                Some(open) => {
-                    add_candidates(&mut conflict.candidates, &open.conflict.candidates);
-                    *open = Open { conflict, shown, by_plugin: false };
-                }
-                None => conflicts.push(Open { conflict, shown, by_plugin: false }),
+            let known = conflicts.iter_mut().find(|open| open.conflict.path == conflict.path);
+            known.iter().for_each(|open| add_candidates(&mut conflict.candidates, &open.conflict.candidates));
+            // The answer replaces the document, so one candidate must have the writes that it has got since the question.
+            let is_new = |present: &&Candidate| conflict.candidates.iter().all(|other| other.value != present.value);
+            let present = self.present.as_ref().filter(|_| conflict.path.is_empty()).filter(is_new).cloned();
+            conflict.candidates.extend(present);
+            let listed = Open { conflict, shown, by_plugin: false };
+            match known {
+                Some(open) => *open = listed,
+                None => conflicts.push(listed),
             }
         }
         reasons

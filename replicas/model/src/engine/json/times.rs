@@ -6,19 +6,21 @@ use std::collections::BTreeMap;
 
 use automerge::legacy::{Key, ObjectId, OpType};
 use automerge::transaction::Transaction;
-use automerge::{AutomergeError, ChangeHash, ReadDoc as _};
+use automerge::{AutomergeError, ChangeHash, ChangeMetadata, ReadDoc as _};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::JsonDocument;
 use super::actor::ActorKind;
 use super::graph::GraphCache;
 use super::limits::TIMES_GRAPH_BYTES_MAX;
 use super::provenance::write_hidden;
 use super::tree::{Cell, Merger, Object};
+use super::walk::milliseconds;
+use super::{JsonDocument, marks};
 use crate::cbor;
+use crate::engine::Author;
 use crate::ids::{Origin, Writer};
-use crate::policy::Chooser;
+use crate::policy::{Candidate, Chooser};
 
 /// No document has a field with this name, see [`crate::document::is_reserved`].
 const FIELD: &str = "$serde_json::private::times";
@@ -36,7 +38,7 @@ pub(crate) struct LastWrite {
 pub(crate) struct LastWrites {
     all: Vec<(Vec<String>, LastWrite)>,
     /// The values over which a rebased write has won, with the positions of their fields in `all`.
-    replaced: Vec<(usize, Value)>,
+    replaced: Vec<(usize, Candidate)>,
 }
 
 /// The times of all fields and items, in the order of [`LastWrites`].
@@ -57,11 +59,9 @@ impl LastWrites {
     }
 
     /// The paths and the values of others over which the rebased writes of one writer have won.
-    pub(crate) fn replaced_by(&self, writer: &Origin) -> impl Iterator<Item = (&[String], &Value)> {
+    pub(crate) fn replaced_by(&self, writer: Origin) -> impl Iterator<Item = (&[String], &Candidate)> {
         let replaced = self.replaced.iter().map(|(at, value)| (&self.all[*at], value));
-        replaced
-            .filter(move |((_, last), _)| last.writer.name() == *writer)
-            .map(|((path, _), value)| (&path[..], value))
+        replaced.filter(move |((_, last), _)| last.writer.name() == writer).map(|((path, _), value)| (&path[..], value))
     }
 
     pub(super) fn record(&self) -> RecordedTimes {
@@ -79,12 +79,16 @@ impl RecordedTimes {
         if self.runs.is_empty() { Ok(()) } else { write_hidden(transaction, FIELD, self).map(drop) }
     }
 
-    fn times(&self) -> impl Iterator<Item = i64> {
-        let runs = self.runs.iter().scan(0_i64, |time_ms, (count, difference)| {
+    /// The time of each run.
+    fn run_times(&self) -> impl Iterator<Item = i64> {
+        self.runs.iter().scan(0_i64, |time_ms, (_, difference)| {
             *time_ms = time_ms.wrapping_add(*difference);
-            Some(std::iter::repeat_n(*time_ms, *count))
-        });
-        runs.flatten()
+            Some(*time_ms)
+        })
+    }
+
+    fn times(&self) -> impl Iterator<Item = i64> {
+        self.run_times().zip(&self.runs).flat_map(|(time_ms, (count, _))| std::iter::repeat_n(time_ms, *count))
     }
 
     fn count(&self) -> usize {
@@ -119,17 +123,35 @@ impl JsonDocument {
                 last.time_ms = carried.times.get(&cell.register).copied().unwrap_or(last.time_ms);
             }
             let of_others = cell.losers.iter().rfind(|loser| loser.origin != last.writer.as_str());
-            replaced.extend(of_others.map(|loser| (all.len(), loser.value.clone())));
+            replaced.extend(of_others.map(|loser| (all.len(), loser.clone())));
             all.push((path.to_vec(), last));
         });
         LastWrites { all, replaced }
     }
 
+    /// Whether the document may have the write that an author has made at this time, as the rebased change of another incarnation.
+    /// Of earlier epochs, only the times of the surviving values are known.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_have_rebased(&self, author: &Author, time_ms: i64) -> bool {
+        let is_rebased = |change: &ChangeMetadata<'_>| {
+            milliseconds(change.timestamp) == time_ms
+                && change.message.as_deref().map(marks::author) == Some(author.origin.as_str())
+                && !change.actor.to_bytes().starts_with(&author.actor)
+        };
+        self.document.get_changes_meta(&[]).iter().any(is_rebased)
+            || self.recorded_times().is_some_and(|recorded| recorded.run_times().any(|time| time == time_ms))
+    }
+
     /// Whether the first change of this epoch has recorded the times of its values.
     pub(super) fn has_recorded_times(&self) -> bool {
+        self.recorded_times().is_some()
+    }
+
+    fn recorded_times(&self) -> Option<RecordedTimes> {
         let changes = self.document.get_changes_meta(&[]);
-        let first = changes.iter().find(|change| ActorKind::of(&change.actor) != ActorKind::Genesis);
-        first.is_some_and(|first| self.recorded_in(&first.hash).is_some())
+        let first = changes.iter().find(|change| ActorKind::of(&change.actor) != ActorKind::Genesis)?;
+        self.recorded_in(&first.hash)
     }
 
     fn recorded_in(&self, change: &ChangeHash) -> Option<RecordedTimes> {

@@ -10,10 +10,13 @@ use super::JsonDocument;
 use super::bytes::Changes;
 use super::choose::Detail;
 use super::graph::{Graph, overlap};
+use super::late::version_of;
 use super::provenance::Provenance;
 use super::replay::annotate::{Edit, Extras};
 use super::replay::annotation::{Annotation, WriteKind};
 use super::write::Task;
+use crate::document::View;
+use crate::engine::Version;
 use crate::engine::{Delta, Error, WriteContext};
 use crate::policy::Chooser;
 
@@ -49,6 +52,17 @@ impl JsonDocument {
         next.count_deletes(deleted.into_iter().collect());
         *self = next;
         Ok(changes.encode())
+    }
+
+    /// The last version before the deletes, with its view. `None` if the document is not deleted, or has no content left.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn before_deletes(&self, chooser: Chooser<'_>) -> Option<(Version, View)> {
+        let graph = self.deleted.then(|| self.detached().graph.of(&self.document))?;
+        let written = Some(latest_writes(&graph, &self.document.get_heads())).filter(|written| !written.is_empty())?;
+        let heads = graph.hashes(&written);
+        let view = self.decide(Some(&heads), chooser, Detail::View).ok()?.view?;
+        Some((version_of(heads), view))
     }
 
     pub(super) fn is_undelete(&self, hash: &ChangeHash) -> bool {

@@ -5,8 +5,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::Fields;
-use crate::engine::Write;
+use super::temporary::created_by;
 use crate::engine::json::same;
+use crate::engine::{Engine, Error, Write};
 
 /// What a write would have done to a document that exists. The document that it has created does not tell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +49,18 @@ impl CreationMethod {
             Self::WiderPatch => None,
         }
     }
+}
+
+/// The base of a PUT or patch whose writer saw no document, and the write to that base. All creations begin with the template.
+///
+/// # Errors
+/// The errors of a write and of a view.
+pub fn as_edit_of_template(write: &Write, engine: &dyn Engine) -> Result<(Fields, Write), Error> {
+    let write = match write {
+        Write::Put(_) => Write::Put(created_by(write, engine)?),
+        other => other.clone(),
+    };
+    Ok((created_by(&Write::Put(Fields::new()), engine)?, write))
 }
 
 /// The fields of a new document that the template has not set.

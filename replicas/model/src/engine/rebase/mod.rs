@@ -3,27 +3,35 @@
 //!
 //! **A write that takes a detour has the effect of a direct sync, or it waits for a person.** So [`rebase`] builds a temporary document
 //! from the base, adds the present values with their real times (`others.rs`), and runs the original write concurrently through the
-//! ordinary engine (`temporary.rs`). `tests/convergence/detours/` compares each detour with the direct route.
+//! ordinary engine (`temporary.rs`). Consecutive writes share that document (`run.rs`), and `doubts.rs` finds the merges that must wait.
+//! `tests/convergence/detours/` compares each detour with the direct route.
 //!
 //! Invariant: when a person retries or applies a patch, its base supplies no content to a document that exists or has existed.
 
 mod creation;
+mod doubts;
 mod others;
 mod patch;
+mod run;
 mod temporary;
 
 use serde_json::{Map, Value};
 
 #[doc(hidden)]
-pub use self::creation::{CreationMethod, with_added_fields, without_template};
+pub use self::creation::{CreationMethod, as_edit_of_template, with_added_fields, without_template};
+#[doc(hidden)]
+pub use self::doubts::edits_missing_value;
 #[doc(hidden)]
 pub use self::patch::with_chosen_fields;
 pub use self::patch::{named_fields, restated_patch, with_named_fields, without_equal_lists};
 use self::patch::{patch_or_put, without_confirmations, without_unnamed_extras};
 #[doc(hidden)]
-pub use self::temporary::LateMerge;
+pub use self::run::Run;
+use self::temporary::Branch;
+#[doc(hidden)]
+pub use self::temporary::{LateMerge, created_by};
 pub use self::temporary::{LateWrite, add_hidden_candidates, decided};
-use super::json::{JsonDocument, merged_between_words, spliced, splices_between};
+use super::json::{JsonDocument, LastWrites, merged_between_words, spliced, splices_between};
 use super::{Engine, Error, Viewed, Write};
 use crate::document;
 use crate::policy::{Chooser, Conflict};
@@ -58,6 +66,12 @@ pub struct Present<'a> {
     pub text: &'a [String],
 }
 
+impl Present<'_> {
+    fn times(&self) -> Option<LastWrites> {
+        self.history.map(|history| history.last_writes(self.chooser))
+    }
+}
+
 /// A write to the present version.
 #[doc(hidden)]
 #[derive(Debug, Clone)]
@@ -86,13 +100,15 @@ pub fn rebase(late: &LateWrite<'_>, present: &Present<'_>, mode: Mode) -> Result
         return Ok(Some(write.into()));
     }
     let known = present.content.or(present.deleted);
-    let seen = match &write {
-        Write::Patch(Value::Object(patch)) if mode != Mode::Automatic && known.is_some() => {
+    let seen = match (&write, known) {
+        (Write::Patch(Value::Object(patch)), Some(known)) if mode != Mode::Automatic => {
+            doubts::check_patched_objects(patch, late.seen, known).map_err(|reason| mode.refusal(&reason))?;
             &without_unnamed_extras(late.seen, patch, known)
         }
         _ => late.seen,
     };
     let late = LateWrite { write: &write, seen, ..*late };
+    let mut guessed = None;
     match (&write, present.content) {
         (Write::Delete, None) => return Ok(None),
         (Write::Delete, Some(_)) if mode == Mode::Retry || !merges_documents => {
@@ -113,24 +129,18 @@ pub fn rebase(late: &LateWrite<'_>, present: &Present<'_>, mode: Mode) -> Result
                 (Some(merged), None) if let Some(deleted) = present.deleted => {
                     return rebase(&LateWrite { write: &Write::Put(merged), seen: deleted, ..late }, present, mode);
                 }
-                _ => {}
+                // The edits of others are only a guess. If both have removed one of two equal words, the guesses must agree.
+                _ => guessed = splices_between(seen, &typed, present.text).map(Write::Operation),
             }
         }
         _ => {}
     }
+    let late = LateWrite { write: guessed.as_ref().unwrap_or(&write), ..late };
     let mut merged = merge(&late, present, present.content, mode)?;
     if present.content.is_none() && present.deleted.is_some() && merged.content.is_some() {
         merged = merge(&late, present, present.deleted, mode)?;
     }
-    let write = match (merged.content, present.content, &write) {
-        (Some(merged), Some(content), Write::Patch(Value::Object(patch))) if !merges_documents => {
-            patch_or_put(patch, content, merged)
-        }
-        (Some(merged), ..) => Write::Put(merged),
-        (None, None, _) if !merged.late.has_questions() => return Ok(None),
-        (None, ..) => Write::Delete,
-    };
-    Ok(Some(Rebased { write, late: merged.late }))
+    merged.written(&late, present, mode)
 }
 
 impl Mode {
@@ -147,6 +157,10 @@ impl Mode {
             (write, _) => write.clone(),
         }
     }
+
+    fn refusal(self, reason: &str) -> Error {
+        if self == Self::Apply { cannot_apply(reason) } else { temporary::refused(reason) }
+    }
 }
 
 struct Merged {
@@ -159,6 +173,23 @@ impl Merged {
     fn of((viewed, late): (Viewed, LateMerge)) -> Result<Self, Error> {
         Ok(Self { content: decided(&viewed)?, late })
     }
+
+    /// The write that gives the present version this content.
+    fn written(self, late: &LateWrite<'_>, present: &Present<'_>, mode: Mode) -> Result<Option<Rebased>, Error> {
+        if let Some((merged, content)) = self.content.as_ref().zip(present.content) {
+            doubts::check_ids(late, content, merged, mode).map_err(|reason| mode.refusal(&reason))?;
+        }
+        let merges_documents = matches!(present.chooser, Chooser::Document(..));
+        let write = match (self.content, present.content, late.write) {
+            (Some(merged), Some(content), Write::Patch(Value::Object(patch))) if !merges_documents => {
+                patch_or_put(patch, content, merged)
+            }
+            (Some(merged), ..) => Write::Put(merged),
+            (None, None, _) if !self.late.has_questions() => return Ok(None),
+            (None, ..) => Write::Delete,
+        };
+        Ok(Some(Rebased { write, late: self.late }))
+    }
 }
 
 fn merge(late: &LateWrite<'_>, present: &Present<'_>, content: Option<&Fields>, mode: Mode) -> Result<Merged, Error> {
@@ -166,16 +197,30 @@ fn merge(late: &LateWrite<'_>, present: &Present<'_>, content: Option<&Fields>, 
     let forced = || Merged::of((late.forced_on(content.unwrap_or(late.seen), engine)?, LateMerge::default()));
     let resolved = || late.merge(content, engine, chooser).and_then(Merged::of);
     let mut merged = match (mode, chooser) {
-        (Mode::Automatic, _) => return others::merge_in_time(late, present).and_then(Merged::of),
+        (Mode::Automatic, _) => {
+            let Some(content) = content else { return resolved() };
+            let branch = Branch::of(late, engine, chooser)?;
+            let times = present.times();
+            return others::merge_in_time((late, &branch), (content, times.as_ref()), present).and_then(Merged::of);
+        }
         (Mode::Retry | Mode::Apply, Chooser::Lww | Chooser::Json) => forced()?,
         (Mode::Retry, _) => resolved().or_else(|_| forced())?,
         (Mode::Apply, _) => answered(late, engine, resolved()?)?,
     };
     // The person has overruled the other values, but has not chosen to drop an item.
-    merged.late.losers =
-        others::twin_conflicts(&*late.concurrent_with(content.unwrap_or(late.seen), engine)?, chooser)?;
-    if let (Mode::Apply, Some(Conflict { path, .. })) = (mode, merged.late.losers.first()) {
-        return Err(cannot_apply(&format!("others have created {path} with an equal item, which may be another one")));
+    let both = late.concurrent_with(content.unwrap_or(late.seen), engine)?;
+    let twins = others::twin_conflicts(&*both, chooser)?;
+    let replaced = doubts::replaced_items(&*both, chooser)?;
+    match (mode, twins.first(), replaced.first()) {
+        (Mode::Apply, Some(Conflict { path, .. }), _) => {
+            return Err(cannot_apply(&format!(
+                "others have created {path} with an equal item, which may be another one"
+            )));
+        }
+        (Mode::Apply, None, Some(Conflict { path, .. })) => {
+            return Err(cannot_apply(&format!("others have put another item at {path}")));
+        }
+        _ => merged.late.losers = [twins, replaced].concat(),
     }
     Ok(merged)
 }

@@ -2,18 +2,17 @@
 //!
 //! Only contested values need a time. So a first merge finds them, and a second one writes them one after another.
 
-use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::temporary::OtherWrite;
+use super::temporary::{Branch, OtherWrite};
 use super::{Fields, LateMerge, LateWrite, Present, decided};
-use crate::document;
+use crate::document::{self, View};
 use crate::engine::json::{LastWrite, LastWrites, into_fields, lookup, new_indices, set};
 use crate::engine::{Engine, Error, MergeDocument, Viewed, Write};
 use crate::ids::Origin;
-use crate::policy::{Chooser, Conflict};
+use crate::policy::{Candidate, Chooser, Conflict};
 
 /// A value of the present document that the late write contests.
 struct Contested {
@@ -22,26 +21,40 @@ struct Contested {
     ancestor: Option<Value>,
 }
 
-pub(super) fn merge_in_time(late: &LateWrite<'_>, present: &Present<'_>) -> Result<(Viewed, LateMerge), Error> {
+/// Merges a branch, whose last write is `late`, with the `content` that others have left. Without `times`, the branch counts as later.
+pub(super) fn merge_in_time(
+    (late, branch): (&LateWrite<'_>, &Branch),
+    (content, times): (&Fields, Option<&LastWrites>),
+    present: &Present<'_>,
+) -> Result<(Viewed, LateMerge), Error> {
     let Present { engine, chooser, .. } = *present;
-    let Some((content, history)) = present.content.zip(present.history) else {
-        return late.merge(present.content, engine, chooser);
+    let Some(times) = times else {
+        return branch.merge_after(&[branch.just_before(Some(content))], Some(content), chooser);
     };
-    let times = LazyCell::new(|| history.last_writes(chooser));
-    let content = &match history.has_listed_losers() {
-        true => with_replaced_values(late, engine, content, &times)?,
-        false => content.clone(),
-    };
-    let mut first = late.just_before(Some(content));
+    let mut restored = Value::Object(content.clone());
+    let Replaced { removed, changed } = Replaced::by(late, engine, &restored, times)?;
+    removed.into_iter().for_each(|(path, candidate)| set(&mut restored, path, Some(candidate.value.clone())));
+    let content = restored.as_object().expect("only fields and items were set");
+    let mut first = branch.just_before(Some(content));
     if let Chooser::Document(..) = chooser {
         first = times.latest().map_or(first, |last| beside(late, Write::Put(content.clone()), last));
     }
-    let both = late.concurrent_with(content, engine)?;
+    let both = branch.concurrent_with(content)?;
     // Under `json`, the ids of the operations decide, and these are lost.
-    let contested = if let Chooser::Json = chooser { Vec::new() } else { contested(late, present, &*both, content)? };
-    let others = if contested.is_empty() { vec![first] } else { in_order(late, first, content, contested, &times) };
-    let (viewed, mut merged) = late.merge_after(&others, Some(content), engine, chooser)?;
+    let contested =
+        if let Chooser::Json = chooser { Vec::new() } else { contested(&branch.seen, present, &*both, content)? };
+    let others = if contested.is_empty() { vec![first] } else { in_order(late, first, content, contested, times) };
+    let (viewed, mut merged) = branch.merge_after(&others, Some(content), chooser)?;
     merged.losers.extend(twin_conflicts(&*both, chooser)?);
+    for (path, candidate) in changed {
+        let result = Value::from(viewed.view.as_ref().map(View::object).transpose()?);
+        let lost = |path: Vec<String>| Conflict {
+            path: document::pointer(&path),
+            ancestor: None,
+            candidates: vec![candidate.clone()],
+        };
+        merged.losers.extend(follow(&restored, &result, path).map(lost));
+    }
     Ok((viewed, merged))
 }
 
@@ -50,32 +63,41 @@ pub(super) fn twin_conflicts(both: &dyn MergeDocument, chooser: Chooser<'_>) -> 
     both.json().map_or(Ok(Vec::new()), |both| both.twin_conflicts(&[], chooser))
 }
 
-/// An earlier late write of the same writer may have won over a value that this write removes. Its writer has not seen that value, so
-/// it counts as a concurrent edit again.
-fn with_replaced_values(
-    late: &LateWrite<'_>,
-    engine: &dyn Engine,
-    content: &Fields,
-    times: &LastWrites,
-) -> Result<Fields, Error> {
-    let writer = late.writer.name();
-    let mut replaced = times.replaced_by(&writer).filter(|_| writer != Origin::core()).peekable();
-    if replaced.peek().is_none() {
-        return Ok(content.clone());
-    }
-    let seen = Value::Object(late.seen.clone());
-    let written = Value::from(decided(&late.forced_on(late.seen, engine)?)?);
-    let mut content = Value::Object(content.clone());
-    for (path, value) in replaced {
-        if follow(&content, &seen, path).is_some_and(|path| follow(&seen, &written, &path).is_none()) {
-            set(&mut content, path, Some(value.clone()));
+/// The values of others over which earlier late writes of the same writer have won. That writer has not seen them.
+#[derive(Default)]
+struct Replaced<'a> {
+    /// This write removes the winner, so the value counts as a concurrent edit again.
+    removed: Vec<(&'a [String], &'a Candidate)>,
+    /// This write changes the winner, and the value must stay a candidate.
+    changed: Vec<(&'a [String], &'a Candidate)>,
+}
+
+impl<'a> Replaced<'a> {
+    fn by(late: &LateWrite<'_>, engine: &dyn Engine, content: &Value, times: &'a LastWrites) -> Result<Self, Error> {
+        let writer = late.writer.name();
+        let mut all = times.replaced_by(writer.clone()).filter(|_| writer != Origin::core()).peekable();
+        let mut replaced = Self::default();
+        if all.peek().is_none() {
+            return Ok(replaced);
         }
+        let seen = Value::Object(late.seen.clone());
+        let written = Value::from(decided(&late.forced_on(late.seen, engine)?)?);
+        for (path, candidate) in all {
+            let Some(before) = follow(content, &seen, path) else { continue };
+            match follow(&seen, &written, &before) {
+                None => replaced.removed.push((path, candidate)),
+                Some(after) if lookup(&seen, &before) != lookup(&written, &after) => {
+                    replaced.changed.push((path, candidate))
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(replaced)
     }
-    Ok(into_fields(content).expect("only fields and items were set"))
 }
 
 fn contested(
-    late: &LateWrite<'_>,
+    seen: &Fields,
     present: &Present<'_>,
     both: &dyn MergeDocument,
     content: &Fields,
@@ -86,7 +108,7 @@ fn contested(
     }
     let merged = Value::from(both.view(Chooser::Lww)?.view.map(|view| view.object()).transpose()?);
     let content = Value::Object(content.clone());
-    let seen = Value::Object(late.seen.clone());
+    let seen = Value::Object(seen.clone());
     let locate = |Conflict { path, ancestor, candidates, .. }| {
         let steps = document::steps(&path);
         // The conflict of a text is about some of its lines.

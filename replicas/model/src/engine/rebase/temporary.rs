@@ -97,27 +97,99 @@ impl LateWrite<'_> {
         chooser: Chooser<'_>,
     ) -> Result<(Viewed, LateMerge), Error> {
         let content = present.or(Some(self.seen).filter(|_| !matches!(chooser, Chooser::Document(..))));
-        self.merge_after(&[self.just_before(content)], content, engine, chooser)
+        let branch = Branch::of(self, engine, chooser)?;
+        branch.merge_after(&[branch.just_before(content)], content, chooser)
     }
 
-    /// Merges this write with those of `others`, which have left the `present` content.
+    /// The view that a resolver of whole documents makes of this write and the `present` document, which may be deleted.
+    ///
+    /// # Errors
+    /// The same as [`MergeDocument::apply`] and [`MergeDocument::view`].
+    pub fn resolved_with(
+        &self,
+        present: Option<&Map<String, Value>>,
+        engine: &dyn Engine,
+        chooser: Chooser<'_>,
+    ) -> Result<Viewed, Error> {
+        let branch = Branch::of(self, engine, chooser)?;
+        branch.beside(&[branch.just_before(present)], chooser)?.view(chooser)
+    }
+
+    /// The view of the `present` content with this write, which wins wherever both sides have written.
+    ///
+    /// # Errors
+    /// The same as [`MergeDocument::apply`] and [`MergeDocument::view`].
+    pub fn forced_on(&self, present: &Map<String, Value>, engine: &dyn Engine) -> Result<Viewed, Error> {
+        self.concurrent_with(present, engine)?.view(Chooser::Lww)
+    }
+
+    /// The temporary document.
+    pub(in crate::engine) fn concurrent_with(
+        &self,
+        present: &Map<String, Value>,
+        engine: &dyn Engine,
+    ) -> Result<Box<dyn MergeDocument>, Error> {
+        Branch::of(self, engine, Chooser::Lww)?.concurrent_with(present)
+    }
+}
+
+/// The writer's side of a temporary document.
+pub(super) struct Branch {
+    /// The content from which both sides start.
+    pub(super) seen: Map<String, Value>,
+    base: Box<dyn MergeDocument>,
+    /// The base with the late writes.
+    own: Box<dyn MergeDocument>,
+    pub(super) writes: usize,
+    /// Just before the first late write, in milliseconds since 1970.
+    earlier_ms: i64,
+}
+
+impl Branch {
+    pub(super) fn of(late: &LateWrite<'_>, engine: &dyn Engine, chooser: Chooser<'_>) -> Result<Self, Error> {
+        let earlier_ms = late.time_ms.saturating_sub(1);
+        let mut base = engine.empty();
+        // The first write keeps fields of the template that the document does not have. The second one removes them.
+        for _ in 0..2 {
+            apply(&mut *base, &Write::Put(late.seen.clone()), (&core(0), earlier_ms), chooser)?;
+        }
+        let mut branch = Self { seen: late.seen.clone(), own: base.scratch(), base, writes: 0, earlier_ms };
+        branch.add(late, chooser)?;
+        Ok(branch)
+    }
+
+    /// The writer of this write has seen [`Self::content`].
+    pub(super) fn add(&mut self, late: &LateWrite<'_>, chooser: Chooser<'_>) -> Result<(), Error> {
+        self.writes += 1;
+        apply(&mut *self.own, late.write, (&Author { origin: late.writer.clone(), ..core(2) }, late.time_ms), chooser)
+    }
+
+    /// The document after the late writes alone.
+    pub(super) fn content(&self) -> Result<Map<String, Value>, Error> {
+        Ok(decided(&self.own.view(Chooser::Lww)?)?.unwrap_or_default())
+    }
+
+    /// A write of the core that leaves this content, and loses against the late writes.
+    pub(super) fn just_before(&self, content: Option<&Map<String, Value>>) -> OtherWrite {
+        let write = content.cloned().map_or(Write::Delete, Write::Put);
+        OtherWrite { write, writer: Origin::core().into(), time_ms: self.earlier_ms }
+    }
+
+    pub(super) fn concurrent_with(&self, present: &Map<String, Value>) -> Result<Box<dyn MergeDocument>, Error> {
+        self.beside(&[self.just_before(Some(present))], Chooser::Lww)
+    }
+
+    /// Merges the late writes with those of `others`, which have left the `present` content.
     pub(super) fn merge_after(
         &self,
         others: &[OtherWrite],
         present: Option<&Map<String, Value>>,
-        engine: &dyn Engine,
         chooser: Chooser<'_>,
     ) -> Result<(Viewed, LateMerge), Error> {
-        let losers = |conflicts: Vec<Open>| {
-            let undecided =
-                conflicts.into_iter().filter(|open| !open.by_plugin).map(|Open { mut conflict, shown, .. }| {
-                    conflict.candidates.retain(|candidate| Some(&candidate.value) != shown.as_ref());
-                    conflict
-                });
-            undecided.filter(|conflict| !conflict.candidates.is_empty()).collect()
-        };
+        let losers =
+            |conflicts: Vec<Open>| conflicts.into_iter().filter(|open| !open.by_plugin).filter_map(lost).collect();
+        let mut document = self.beside(others, chooser)?;
         if let Chooser::Document(..) = chooser {
-            let document = self.beside(others, engine, chooser)?;
             let questions = document.json().map(|json| json.open_questions(chooser)).transpose()?.unwrap_or_default();
             let mut open = if present.is_some() { document.open(chooser)?.conflicts } else { Vec::new() };
             open.retain(|open| questions.iter().all(|question| question.conflict.path != open.conflict.path));
@@ -127,7 +199,6 @@ impl LateWrite<'_> {
             ));
         }
         let chooser = if matches!(chooser, Chooser::Json) { Chooser::Lww } else { chooser };
-        let mut document = self.beside(others, engine, Chooser::Lww)?;
         let OpenConflicts { conflicts, notes } = document.open(chooser)?;
         let replaced = document.as_json().map(|json| json.replaced_object()).transpose()?.flatten();
         let hidden = notes.into_keys().find(|name| present.is_some_and(|present| present.contains_key(name)));
@@ -145,68 +216,39 @@ impl LateWrite<'_> {
         Err(refused(&reason))
     }
 
-    /// The view that a resolver of whole documents makes of this write and the `present` document, which may be deleted.
-    ///
-    /// # Errors
-    /// The same as [`MergeDocument::apply`] and [`MergeDocument::view`].
-    pub fn resolved_with(
-        &self,
-        present: Option<&Map<String, Value>>,
-        engine: &dyn Engine,
-        chooser: Chooser<'_>,
-    ) -> Result<Viewed, Error> {
-        self.beside(&[self.just_before(present)], engine, chooser)?.view(chooser)
-    }
-
-    /// The view of the `present` content with this write, which wins wherever both sides have written.
-    ///
-    /// # Errors
-    /// The same as [`MergeDocument::apply`] and [`MergeDocument::view`].
-    pub fn forced_on(&self, present: &Map<String, Value>, engine: &dyn Engine) -> Result<Viewed, Error> {
-        self.concurrent_with(present, engine)?.view(Chooser::Lww)
-    }
-
-    /// The temporary document.
-    pub(in crate::engine) fn concurrent_with(
-        &self,
-        present: &Map<String, Value>,
-        engine: &dyn Engine,
-    ) -> Result<Box<dyn MergeDocument>, Error> {
-        self.beside(&[self.just_before(Some(present))], engine, Chooser::Lww)
-    }
-
-    /// A write of the core that leaves this content, and loses against this write.
-    pub(super) fn just_before(&self, content: Option<&Map<String, Value>>) -> OtherWrite {
-        let write = content.cloned().map_or(Write::Delete, Write::Put);
-        OtherWrite { write, writer: Origin::core().into(), time_ms: self.time_ms.saturating_sub(1) }
-    }
-
-    /// A document in which this write is concurrent with a sequence of others.
-    fn beside(
-        &self,
-        others: &[OtherWrite],
-        engine: &dyn Engine,
-        chooser: Chooser<'_>,
-    ) -> Result<Box<dyn MergeDocument>, Error> {
-        let apply = |document: &mut dyn MergeDocument, write: &Write, author: &Author, time_ms: i64| {
-            let seen = document.view(Chooser::Lww)?.view.map(|view| view.object()).transpose()?;
-            let context = WriteContext { author, time_ms, number: None, base: None, seen: seen.as_ref() };
-            document.apply_seen(write, &context, Basis::new(chooser, true))
-        };
-        let earlier_ms = self.time_ms.saturating_sub(1);
-        let mut own = engine.empty();
-        // The first write keeps fields of the template that the document does not have. The second one removes them.
-        for _ in 0..2 {
-            apply(&mut *own, &Write::Put(self.seen.clone()), &core(0), earlier_ms)?;
-        }
-        let mut theirs = own.scratch();
+    /// A document in which the late writes are concurrent with a sequence of others.
+    fn beside(&self, others: &[OtherWrite], chooser: Chooser<'_>) -> Result<Box<dyn MergeDocument>, Error> {
+        let mut theirs = self.base.scratch();
         for OtherWrite { write, writer, time_ms } in others {
-            apply(&mut *theirs, write, &Author { origin: writer.clone(), ..core(1) }, *time_ms)?;
+            apply(&mut *theirs, write, (&Author { origin: writer.clone(), ..core(1) }, *time_ms), chooser)?;
         }
-        apply(&mut *own, self.write, &Author { origin: self.writer.clone(), ..core(2) }, self.time_ms)?;
-        own.merge(&theirs.delta(&Version::default())?)?;
-        Ok(own)
+        let mut both = self.own.scratch();
+        both.merge(&theirs.delta(&Version::default())?)?;
+        // An item that one write cuts and another one pastes must get the edits of others, as it does at the core.
+        if self.writes > 1 {
+            both.repair(&theirs.version(), &core(3), chooser)?;
+        }
+        Ok(both)
     }
+}
+
+fn apply(
+    document: &mut dyn MergeDocument,
+    write: &Write,
+    (author, time_ms): (&Author, i64),
+    chooser: Chooser<'_>,
+) -> Result<(), Error> {
+    // Only a resolver of whole documents needs the annotations of a replay.
+    let chooser = if let Chooser::Document(..) = chooser { chooser } else { Chooser::Lww };
+    let seen = document.view(Chooser::Lww)?.view.map(|view| view.object()).transpose()?;
+    let context = WriteContext { author, time_ms, number: None, base: None, seen: seen.as_ref() };
+    document.apply_seen(write, &context, Basis::new(chooser, true)).map(drop)
+}
+
+/// A conflict with only the candidates that readers do not see. `None` if all are equal.
+pub(super) fn lost(Open { mut conflict, shown, .. }: Open) -> Option<Conflict> {
+    conflict.candidates.retain(|candidate| Some(&candidate.value) != shown.as_ref());
+    (!conflict.candidates.is_empty()).then_some(conflict)
 }
 
 /// Adds the candidates that the `document` has beside the values that a late write is about to replace. Its writer has not
@@ -230,6 +272,17 @@ pub fn add_hidden_candidates(
     Ok(())
 }
 
+/// The content of a new document after its first write.
+///
+/// # Errors
+/// The errors of a write and of a view.
+#[doc(hidden)]
+pub fn created_by(write: &Write, engine: &dyn Engine) -> Result<Map<String, Value>, Error> {
+    let mut document = engine.empty();
+    document.apply(write, &WriteContext { author: &core(0), time_ms: 0, number: None, base: None, seen: None })?;
+    Ok(decided(&document.view(Chooser::Lww)?)?.unwrap_or_default())
+}
+
 /// An author in the temporary document.
 fn core(actor: u8) -> Author {
     Author { origin: Origin::core().into(), incarnation: 1, actor: [actor; 16] }
@@ -246,6 +299,6 @@ pub fn decided(merged: &Viewed) -> Result<Option<Map<String, Value>>, Error> {
     }
 }
 
-fn refused(reason: &str) -> Error {
+pub(super) fn refused(reason: &str) -> Error {
     Error::Refused { reason: format!("{reason}: read the document, and repeat the edit if it is still wanted") }
 }

@@ -94,7 +94,7 @@ fn a_deleted_document_keeps_its_question_until_it_is_answered() {
 }
 
 #[test]
-fn a_new_document_under_the_key_replaces_no_candidate() {
+fn a_new_document_under_the_key_is_a_further_candidate() {
     let [mut core, mut ann] = replicas(json!({"n": 0, "status": "open"}));
     core.write_seen(&Write::Delete, ASKING);
     ann.write_seen(&Write::Patch(json!({"n": 2})), ASKING);
@@ -102,10 +102,8 @@ fn a_new_document_under_the_key_replaces_no_candidate() {
     core.write_seen(&Write::Put(object(json!({"n": 100, "status": "new"}))), ASKING);
     let open = core.document.open(ASKING).unwrap().conflicts.remove(0);
     let edits: Vec<_> = open.conflict.candidates.into_iter().map(|it| it.value).filter(Value::is_object).collect();
-    assert_eq!(
-        (edits, open.shown),
-        (vec![json!({"n": 2, "status": "open"})], Some(json!({"n": 100, "status": "new"})))
-    );
+    let new = json!({"n": 100, "status": "new"});
+    assert_eq!((edits, open.shown), (vec![json!({"n": 2, "status": "open"}), new.clone()], Some(new)));
 }
 
 #[test]

@@ -1,0 +1,188 @@
+//! Finds the merges by content that would drop, double or tear a record without notice. The history would tell which item or object a
+//! write means, but the content does not. Such a write waits for a person.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::temporary::lost;
+use super::{Fields, LateWrite, Mode};
+use crate::document;
+use crate::engine::json::{UNIQUE_IDS, lookup, new_indices, same};
+use crate::engine::{Error, MergeDocument, Write};
+use crate::policy::{Chooser, Conflict};
+
+/// The document after a PUT or patch alone.
+fn written(late: &LateWrite<'_>) -> Option<Value> {
+    match late.write {
+        Write::Put(fields) => Some(fields.clone().into()),
+        Write::Patch(patch) => {
+            let mut patched = Value::Object(late.seen.clone());
+            json_patch::merge(&mut patched, patch);
+            Some(patched)
+        }
+        _ => None,
+    }
+}
+
+/// The JSON Pointer of a value that a write removes or edits inside, and that the `present` document lacks.
+#[must_use]
+pub fn edits_missing_value(late: &LateWrite<'_>, present: &Fields) -> Option<String> {
+    fn find(seen: &Value, written: Option<&Value>, present: Option<&Value>) -> Option<Vec<String>> {
+        let within = |step: String, found: Option<Vec<String>>| Some([vec![step], found?].concat());
+        match (seen, written, present) {
+            (_, Some(written), _) if same(seen, written) => None,
+            (_, None, None)
+            | (Value::Object(_), Some(Value::Object(_)), None)
+            | (Value::Array(_), Some(Value::Array(_)), None) => Some(Vec::new()),
+            (Value::Object(seen), Some(Value::Object(written)), Some(Value::Object(present))) => seen
+                .iter()
+                .find_map(|(name, old)| within(name.clone(), find(old, written.get(name), present.get(name)))),
+            (Value::Array(seen), Some(Value::Array(written)), Some(Value::Array(present))) => {
+                let [kept, known] = [written, present].map(|items| {
+                    let indices = new_indices(seen, items);
+                    move |at: usize| indices.get(&at).map(|index| &items[*index])
+                });
+                seen.iter().enumerate().find_map(|(at, old)| within(at.to_string(), find(old, kept(at), known(at))))
+            }
+            _ => None,
+        }
+    }
+    let path = find(&late.seen.clone().into(), Some(&written(late)?), Some(&present.clone().into()))?;
+    Some(document::pointer(&path))
+}
+
+/// A direct sync would bring a removed object back whole. But the base of a patch may supply no content.
+pub(super) fn check_patched_objects(patch: &Fields, seen: &Fields, known: &Fields) -> Result<(), String> {
+    fn find(patch: &Fields, seen: &Fields, known: Option<&Fields>) -> Option<Vec<String>> {
+        if known.is_none() && seen.keys().any(|name| !patch.contains_key(name)) {
+            return Some(Vec::new());
+        }
+        patch.iter().find_map(|(name, inner)| {
+            let known = known.and_then(|known| known.get(name)?.as_object());
+            let path = find(inner.as_object()?, seen.get(name)?.as_object()?, known)?;
+            Some([vec![name.clone()], path].concat())
+        })
+    }
+    match find(patch, seen, Some(known)) {
+        Some(path) => Err(format!("it edits a part of {}, which others have removed", document::pointer(&path))),
+        None => Ok(()),
+    }
+}
+
+/// Checks that a merge has doubled no item with an id.
+pub(super) fn check_ids(late: &LateWrite<'_>, present: &Fields, merged: &Fields, mode: Mode) -> Result<(), String> {
+    let Some(Value::Object(written)) = written(late) else { return Ok(()) };
+    let all = [late.seen, &written, present, merged].map(count_ids);
+    for id in all[3].keys() {
+        let [seen, written, present, merged] = all.each_ref().map(|counts| counts.get(id).copied().unwrap_or_default());
+        // An edit revives an item that others have removed. They may only have moved it.
+        if seen.all > 0 && written.all <= seen.all && present.all >= seen.all && merged.all > present.all {
+            return Err(format!("others have moved the item with the {id}"));
+        }
+        // An earlier write may have removed the item, in vain because others have edited it.
+        if mode != Mode::Automatic && merged.in_one_list > present.in_one_list.max(written.in_one_list).max(1) {
+            return Err(format!("the list has another item with the {id}"));
+        }
+    }
+    Ok(())
+}
+
+/// How many items have an id.
+#[derive(Clone, Copy, Default)]
+struct IdCount {
+    all: usize,
+    /// In the list that has the most.
+    in_one_list: usize,
+}
+
+fn count_ids(document: &Fields) -> BTreeMap<String, IdCount> {
+    fn count(value: &Value, counts: &mut BTreeMap<String, IdCount>) {
+        let mut here = BTreeMap::<_, usize>::new();
+        for item in value.as_array().into_iter().flatten() {
+            if let Some(id) = UNIQUE_IDS.iter().find_map(|name| Some(format!("{name} {}", item.get(name)?))) {
+                *here.entry(id).or_default() += 1;
+            }
+            count(item, counts);
+        }
+        for (id, found) in here {
+            let known = counts.entry(id).or_default();
+            *known = IdCount { all: known.all + found, in_one_list: known.in_one_list.max(found) };
+        }
+        value.as_object().into_iter().flat_map(Fields::values).for_each(|inner| count(inner, counts));
+    }
+    let mut counts = BTreeMap::new();
+    document.values().for_each(|value| count(value, &mut counts));
+    counts
+}
+
+/// The objects of others that lose their place in a list to the late write. They may be new items, and no edits of the old ones.
+pub(super) fn replaced_items(both: &dyn MergeDocument, chooser: Chooser<'_>) -> Result<Vec<Conflict>, Error> {
+    let open = if let Chooser::Document(..) = chooser { Vec::new() } else { both.open(Chooser::Lww)?.conflicts };
+    let mut conflicts = Vec::from_iter(open.into_iter().filter_map(lost));
+    conflicts.retain(|conflict| conflict.candidates.iter().any(|candidate| candidate.value.is_object()));
+    if !conflicts.is_empty() {
+        let merged = Value::from(super::decided(&both.view(Chooser::Lww)?)?);
+        let is_item = |path: &[String]| {
+            path.split_last().and_then(|(_, outer)| lookup(&merged, outer)).is_some_and(Value::is_array)
+        };
+        conflicts.retain(|conflict| is_item(&document::steps(&conflict.path)));
+    }
+    Ok(conflicts)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::ids::Origin;
+
+    fn fields(value: Value) -> Fields {
+        value.as_object().unwrap().clone()
+    }
+
+    fn of_patch<T>(seen: Value, patch: Value, ask: impl FnOnce(&LateWrite<'_>) -> T) -> T {
+        ask(&LateWrite { write: &Write::Patch(patch), seen: &fields(seen), writer: &Origin::core().into(), time_ms: 0 })
+    }
+
+    #[test]
+    fn a_write_depends_on_the_missing_values_that_it_edits_or_removes() {
+        let seen = json!({ "paid": 1, "slot": { "day": 1 }, "lines": [{ "id": 1 }, { "id": 2 }] });
+        let present = fields(json!({ "lines": [{ "id": 1 }] }));
+        let missing = |patch| of_patch(seen.clone(), patch, |late| edits_missing_value(late, &present));
+        assert_eq!(missing(json!({ "paid": null })).unwrap(), "/paid");
+        assert_eq!(missing(json!({ "slot": { "hour": 9 } })).unwrap(), "/slot");
+        assert_eq!(missing(json!({ "lines": [{ "id": 1 }] })).unwrap(), "/lines/1");
+        assert_eq!(missing(json!({ "lines": [{ "id": 1 }, { "id": 2, "ok": true }] })).unwrap(), "/lines/1");
+        assert_eq!(missing(json!({ "paid": 2, "lines": [{ "id": 1, "ok": true }, { "id": 2 }, { "id": 3 }] })), None);
+    }
+
+    #[test]
+    fn a_patch_cannot_bring_back_a_part_of_an_object() {
+        let seen = fields(json!({ "address": { "street": "Main", "zip": 1 } }));
+        let check = |patch, known| check_patched_objects(&fields(patch), &seen, &fields(known));
+        assert!(check(json!({ "address": { "zip": 2 } }), json!({})).unwrap_err().contains("/address"));
+        assert_eq!(check(json!({ "address": { "zip": 2 } }), json!({ "address": {} })), Ok(()));
+        assert_eq!(check(json!({ "address": { "street": "High", "zip": 2 } }), json!({})), Ok(()));
+    }
+
+    #[test]
+    fn an_item_is_doubled_only_if_neither_side_has_added_or_removed_its_id() {
+        let edited = json!([{ "id": 1, "ok": true }]);
+        let check = |present: Value| {
+            let mut merged = fields(present.clone());
+            merged["todo"] = edited.clone();
+            let seen = json!({ "todo": [{ "id": 1 }] });
+            of_patch(seen, json!({ "todo": edited }), |late| {
+                check_ids(late, &fields(present), &merged, Mode::Automatic)
+            })
+        };
+        assert_eq!(
+            check(json!({ "todo": [], "done": [{ "id": 1 }] })).unwrap_err(),
+            "others have moved the item with the id 1"
+        );
+        assert_eq!(check(json!({ "todo": [] })), Ok(()));
+        assert_eq!(check(json!({ "todo": [{ "id": 1 }], "photos": [{ "id": 1 }] })), Ok(()));
+    }
+}

@@ -1,0 +1,193 @@
+//! Edits that the generated cases lack: equal values on both sides, and items that are replaced or moved.
+
+use serde_json::{Value, json};
+use skerry_model::engine::Write;
+
+use super::{EDGE, Life, Outcome, Play, STEP_MS, STOCK, at};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Route {
+    Direct,
+    Epoch,
+    Retry,
+    Apply,
+}
+
+const DETOURS: [Route; 3] = [Route::Epoch, Route::Retry, Route::Apply];
+
+/// Patches of the order. Null stands for a delete, and a patch with `splice` for that operation.
+struct Example {
+    policy: &'static str,
+    shared: Value,
+    others: Vec<Value>,
+    /// These are later than the others.
+    own: Vec<Value>,
+}
+
+fn write_of(patch: &Value) -> Write {
+    match patch {
+        Value::Null => Write::Delete,
+        _ if patch.get("splice").is_some() => Write::Operation(patch.clone()),
+        _ => Write::Patch(patch.clone()),
+    }
+}
+
+fn example<const O: usize, const E: usize>(shared: Value, others: [Value; O], own: [Value; E]) -> Example {
+    Example { policy: "lww", shared, others: others.into(), own: own.into() }
+}
+
+impl Play {
+    /// The outcome, and whether a write still waits for a person.
+    fn take(mut self, route: Route) -> (Outcome, bool) {
+        self.pass_time();
+        match route {
+            Route::Direct => {}
+            Route::Epoch => self.begin_epoch(),
+            Route::Retry => {
+                self.refuse();
+                self.edge.retry_all();
+            }
+            Route::Apply => {
+                self.refuse();
+                let waits = self.edge.offers().iter().any(|work| self.world.core.apply(EDGE, work).is_err());
+                return (self.outcome(), waits);
+            }
+        }
+        self.sync();
+        let waits = !self.edge.stranded().is_empty();
+        (self.outcome(), waits)
+    }
+}
+
+impl Example {
+    fn by(&self, route: Route) -> (Outcome, bool) {
+        let mut play = Play::new(self.policy, Life::Shared);
+        play.world.core.write(&at(), write_of(&self.shared)).unwrap();
+        play.sync();
+        for patch in &self.others {
+            play.world.core.now_ms += 1;
+            play.world.core.write(&at(), write_of(patch)).unwrap();
+        }
+        for patch in &self.own {
+            play.edge.pass(STEP_MS);
+            play.edge.write(&at(), write_of(patch)).unwrap();
+        }
+        play.take(route)
+    }
+
+    #[track_caller]
+    fn is_direct_by(&self, routes: &[Route]) {
+        let (direct, _) = self.by(Route::Direct);
+        for route in routes {
+            let (detour, waits) = self.by(*route);
+            assert_eq!((&detour.order, waits), (&direct.order, false), "{route:?}");
+        }
+    }
+
+    #[track_caller]
+    fn waits_by(&self, routes: &[Route]) {
+        let (untouched, _) =
+            Self { own: Vec::new(), shared: self.shared.clone(), others: self.others.clone(), ..*self }
+                .by(Route::Direct);
+        for route in routes {
+            let (detour, waits) = self.by(*route);
+            assert_eq!((&detour.order, waits), (&untouched.order, true), "{route:?}");
+        }
+    }
+}
+
+#[test]
+fn a_delete_after_an_edit_of_the_same_edge_stands() {
+    example(json!({}), [], [json!({ "note": 1 }), Value::Null]).is_direct_by(&DETOURS);
+}
+
+#[test]
+fn an_edit_revives_a_document_with_the_edits_that_others_made_before_the_delete() {
+    example(json!({}), [json!({ "price": 5 }), Value::Null], [json!({ "note": 1 })])
+        .is_direct_by(&[Route::Retry, Route::Apply]);
+}
+
+#[test]
+fn a_writer_takes_back_only_its_own_values() {
+    let item = json!({ "parts": [{ "id": "b" }] });
+    let examples = [
+        example(json!({}), [json!({ "status": 1 })], [json!({ "status": 2 }), json!({ "status": null })]),
+        example(json!({ "parts": [] }), [item.clone()], [item, json!({ "parts": [] })]),
+        example(json!({}), [json!({ "parts": ["tea", "x"] })], [json!({ "parts": ["tea"] }), json!({ "parts": [] })]),
+        example(json!({}), [json!({ "parts": ["x"] })], [json!({ "parts": ["y"] }), json!({ "parts": null })]),
+    ];
+    examples.iter().for_each(|example| example.is_direct_by(&[Route::Epoch]));
+}
+
+#[test]
+fn an_item_that_is_removed_and_added_again_stays_one_item() {
+    let parts = |count: u8| json!({ "parts": [{ "id": "b", "count": count }] });
+    let example = example(parts(1), [parts(4)], [json!({ "parts": [] }), parts(1)]);
+    example.is_direct_by(&[Route::Epoch]);
+    example.waits_by(&[Route::Retry, Route::Apply]);
+}
+
+#[test]
+fn an_edit_of_a_record_that_has_lost_does_not_reach_the_winner() {
+    let mut play = Play::new("lww", Life::Shared);
+    play.edge.write(&at(), Write::Patch(json!({ "booking": { "by": "bob" } }))).unwrap();
+    play.edge.write(&at(), Write::Patch(json!({ "booking": { "paid": true } }))).unwrap();
+    play.world.core.now_ms += STEP_MS;
+    play.world.core.write(&at(), Write::Patch(json!({ "booking": { "by": "ann" } }))).unwrap();
+    let (outcome, _) = play.take(Route::Epoch);
+    assert_eq!(outcome.order["booking"], json!({ "by": "ann" }));
+    assert!(outcome.conflicts["/booking"].contains(r#"{"by":"bob","paid":true}"#), "{:?}", outcome.conflicts);
+}
+
+#[test]
+fn a_patch_follows_an_item_to_another_list() {
+    let shared = json!({ "todo": [{ "id": "a", "hours": 1 }], "done": [] });
+    let edit = json!({ "todo": [{ "id": "a", "hours": 2 }] });
+    let moved = json!({ "todo": [], "done": [{ "id": "a", "hours": 1 }] });
+    example(shared.clone(), [moved.clone()], [edit.clone()]).is_direct_by(&DETOURS);
+    example(shared, [moved, json!({ "done": [{ "id": "a", "by": "office" }] })], [edit]).waits_by(&DETOURS);
+}
+
+#[test]
+fn a_patch_brings_back_no_part_of_an_object() {
+    let example = example(json!({}), [json!({ "slot": null })], [json!({ "slot": { "hour": 9 } })]);
+    example.is_direct_by(&[Route::Epoch]);
+    example.waits_by(&[Route::Retry, Route::Apply]);
+}
+
+#[test]
+fn an_edit_of_a_removed_item_drops_no_item_in_its_place() {
+    let parts = |name: &str, count: u8| json!({ "parts": [{ "name": name, "count": count }] });
+    let example = example(parts("rope", 1), [json!({ "parts": [] }), parts("lamp", 1)], [parts("rope", 5)]);
+    example.waits_by(&[Route::Epoch, Route::Apply]);
+    let (retried, _) = example.by(Route::Retry);
+    assert!(retried.conflicts["/parts/0"].iter().any(|item| item.contains("lamp")), "{:?}", retried.conflicts);
+}
+
+#[test]
+fn two_writers_who_remove_a_repeated_word_remove_it_once() {
+    for at in [4, 8] {
+        let removal = json!({ "splice": [{ "path": "/report", "at": at, "remove": 4 }] });
+        let example = example(json!({ "report": "Fix the the pump" }), [removal.clone()], [removal]);
+        example.is_direct_by(&DETOURS);
+        Example { policy: STOCK, ..example }.is_direct_by(&DETOURS);
+    }
+}
+
+#[test]
+fn a_save_that_is_sent_twice_counts_once() {
+    let mut form = super::order::first();
+    form["lines"].as_array_mut().unwrap().push("valve".into());
+    let save = || Write::Put(form.as_object().unwrap().clone());
+    for route in DETOURS {
+        let mut play = Play::new("lww", Life::Shared);
+        let base = play.edge.etag(&at());
+        (0..2).for_each(|_| play.edge.write_on(&at(), save(), base.clone()).unwrap());
+        assert_eq!(play.take(route).0.order, form, "{route:?}");
+    }
+    let mut play = Play::new("lww", Life::Shared);
+    let base = play.world.core.etag(&at());
+    play.begin_epoch();
+    (0..2).for_each(|_| play.world.core.write_on(&at(), save(), base.clone()).unwrap());
+    assert_eq!(play.outcome().order, form);
+}

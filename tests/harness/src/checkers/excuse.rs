@@ -28,7 +28,7 @@ macro_rules! excuses {
 
             #[must_use]
             pub const fn basis(self) -> Basis {
-                use Basis::{Bug, Manual};
+                use Basis::*;
                 match self {
                     $(Self::$name => $basis,)*
                 }
@@ -55,6 +55,8 @@ excuses! {
     WorkInDoubt: Manual("develop/refused-work.md", "work from before a restore or recovery can be neither applied nor retried"),
     ResolverRefusesWork: Manual("develop/refused-work.md", "If it refuses, fails or asks which whole document to keep"),
     PatchNeedsDocument: Manual("develop/refused-work.md", "A patch or a splice cannot be applied if the core has no content of its document."),
+    PutCreatesWholeDocument: Manual("develop/refused-work.md", "A PUT that creates its document writes all its fields"),
+    SpliceLostItsBase: Manual("develop/refused-work.md", "After a restore or a move, an edge has no base of the splices that it sends again."),
     BlindSaveNeedsChoice: Manual("develop/refused-work.md", "If the save has other values than the document, choose its fields."),
     WorkNamesHiddenFile: Manual("develop/attachments.md", "Otherwise the office cannot apply that work either."),
     WorkNamesUnsentFile: Manual("develop/attachments.md", "The office can apply your refused work only after that upload"),
@@ -63,14 +65,6 @@ excuses! {
     FileWasCopied: Manual("operate/remove-data.md", "A file that was copied to another document stays there"),
     FileErasedBeforeItsName: Manual("operate/remove-data.md", "also a new one whose name is not written yet"),
     FileOutlivedWindows: Manual("operate/attachment-store.md", "After it has lost its name, it stays until"),
-
-    RepeatIsNotMarked: Bug("a stored response lacks `Idempotent-Replayed` if a leader fails during the repeated request"),
-    RepeatOfHeldWrite: Bug("a cluster that holds back a linked write confirms its repetition, although the write can still be lost"),
-    MovedWorkCountsTwice: Bug("the office can apply refused work of a moved edge, although its former cluster has accepted it"),
-    DetourWritesItsBase: Bug("a retry or an apply that creates its document also writes the refused writes that its author saw"),
-    SpliceCannotBeApplied: Bug("a refused splice whose edge has lost its base cannot be applied once its text has changed"),
-    AnswerDropsLaterWrite: Bug("the answer to a question about a whole document drops the writes that no candidate has"),
-    QuestionAboutDeleteVanishes: Bug("a further delete or creation ends the question about an edit that it has not seen"),
 }
 
 impl std::str::FromStr for Excuse {

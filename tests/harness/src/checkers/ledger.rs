@@ -118,11 +118,11 @@ impl Ledger {
         self.entry(write).may_be_repeated = true;
     }
 
-    /// Notes whether the second cluster knew the key. `before` is what it showed before the request.
-    pub(crate) fn answer_repeat(&mut self, write: &str, knew_key: bool, before: &Shown) {
+    /// Notes whether the second cluster knew the key, if its response tells. `before` is what it showed before the request.
+    pub(crate) fn answer_repeat(&mut self, write: &str, knew_key: Option<bool>, before: &Shown) {
         let entry = self.entry(write);
-        entry.may_be_repeated = !knew_key;
-        entry.was_key_missed = !knew_key && entry.lacking(before).is_empty();
+        entry.may_be_repeated = knew_key != Some(true);
+        entry.was_key_missed = knew_key == Some(false) && entry.lacking(before).is_empty();
     }
 
     /// Notes the result of a read-only transaction.
@@ -372,9 +372,9 @@ mod tests {
     fn only_a_key_that_had_not_arrived_may_count_twice() {
         let (mut ledger, listed) = (ledger(), listing(ListingCause::Repeated, 6));
         refuses(&ledger, &shown(3, 6), &listed, "twice");
-        ledger.answer_repeat(PAYMENT, false, &shown(0, 0));
+        ledger.answer_repeat(PAYMENT, Some(false), &shown(0, 0));
         ledger.check(&shown(3, 6), &listed, &[], &Findings::default()).unwrap();
-        ledger.answer_repeat(PAYMENT, false, &shown(3, 3));
+        ledger.answer_repeat(PAYMENT, Some(false), &shown(3, 3));
         refuses(&ledger, &shown(3, 6), &listed, "without its idempotency key");
     }
 

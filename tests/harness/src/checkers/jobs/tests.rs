@@ -86,9 +86,8 @@ fn a_delete_removes_only_the_writes_that_it_has_seen() {
 }
 
 #[test]
-fn only_a_vanished_question_excuses_an_edit_beside_a_delete() {
-    let created = json!({ "to": "ann" });
-    for (content, conflicts, is_excused) in [(Value::Null, 1, false), (Value::Null, 0, true), (created, 1, true)] {
+fn an_edit_beside_a_delete_is_missed_if_its_question_vanishes() {
+    for (content, conflicts) in [(Value::Null, 1), (Value::Null, 0), (json!({ "to": "ann" }), 1)] {
         let mut story = Story::new();
         story.next(Writer::Office, Value::Null).unwrap();
         let (edit, _) = story.write(Witness::Edge, Intent::default());
@@ -96,7 +95,7 @@ fn only_a_vanished_question_excuses_an_edit_beside_a_delete() {
         story.ledger.judge(JOB, &mut story.history, asked);
         let next = JobVersion { conflicts, ..version(Writer::Office, content) };
         story.ledger.judge(JOB, &mut story.history, next);
-        assert_eq!(story.end(&Outcome::default()).is_ok(), is_excused);
+        assert!(story.end(&Outcome::default()).is_err());
     }
 }
 

@@ -104,15 +104,6 @@ impl JobLedger {
         if version.content.is_null() && version.conflicts > 0 {
             new.iter().for_each(|mark| self.write(*mark).has_met_delete = true);
         }
-        if history.newest.is_null() && history.waits {
-            self.note_lost_question(history, &version, &shown);
-        } else if history.waits && version.conflicts == 0 && version.writer == Writer::Core {
-            // A link has brought a further delete and creation, after the question had come back with its job.
-            for mark in history.arrived().filter(|mark| !shown.contains(mark)) {
-                let write = self.write(mark);
-                write.has_lost_question |= write.has_met_delete;
-            }
-        }
         if version.is_erased {
             self.check_erasure(key);
         } else if version.content.is_null() && !history.newest.is_null() {
@@ -148,15 +139,6 @@ impl JobLedger {
         }
     }
 
-    /// The question about a deleted job ends, or a creation replaces it by another question.
-    fn note_lost_question(&mut self, history: &JobHistory, version: &JobVersion, shown: &[Mark]) {
-        for mark in history.arrived().filter(|mark| !shown.contains(mark)) {
-            let write = self.write(mark);
-            let is_replaced = write.has_met_delete && !version.content.is_null();
-            write.has_lost_question |= version.conflicts == 0 || is_replaced;
-        }
-    }
-
     fn check_forbidden(&mut self, shown: &[Mark], checks: Checks, change: &str) {
         for &mark in shown {
             let write = self.write(mark);
@@ -164,7 +146,7 @@ impl JobLedger {
                 continue;
             }
             if write.has_come_with_base {
-                self.findings.excuse(Excuse::DetourWritesItsBase, self.name(mark), change);
+                self.findings.excuse(Excuse::PutCreatesWholeDocument, self.name(mark), change);
             } else {
                 self.judge_unchecked(checks, &format!("the core has accepted {}: {change}", self.name(mark)));
             }

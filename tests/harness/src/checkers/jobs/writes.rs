@@ -8,7 +8,6 @@ use super::super::ledger::Witness;
 use super::super::loss::Loss;
 use super::{HOURS, JOBS, JobLedger, Mark, mark_text};
 
-/// Where a write leaves its mark.
 /// What the author of a write wants.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Intent {
@@ -29,12 +28,12 @@ pub(crate) struct Intent {
 pub(crate) struct WriteEntry {
     pub(crate) intent: Intent,
     pub(crate) witness: Option<Witness>,
+    /// Whether its device showed no job.
+    pub(crate) is_blind: bool,
     /// Whether somebody has retried or applied it.
     pub(crate) has_detour: bool,
     /// The cluster in which the office has applied it. Its device then no longer keeps it.
     pub(crate) applied_in: Option<usize>,
-    /// Whether a linked cluster had accepted it before the office first applied it.
-    pub(super) is_applied_after_arrival: bool,
     /// Whether its device has retried it after a loss of the core that may have had it.
     pub(crate) is_retried_after_loss: bool,
     /// How many losses came before it.
@@ -49,10 +48,6 @@ pub(crate) struct WriteEntry {
     pub(crate) is_of_deleted_collection: bool,
     /// Whether it has arrived in a conflict of a deleted job, which no read shows. It must still be there at rest.
     pub(crate) has_met_delete: bool,
-    /// Whether its job showed it when somebody answered a question about the whole job.
-    pub(crate) has_met_answer: bool,
-    /// Whether its deleted job had a question, which a later version lacked.
-    pub(super) has_lost_question: bool,
     /// Whether it has arrived only because the author of another write saw it.
     pub(super) has_come_with_base: bool,
     /// Whether no surviving node had it after a loss.
@@ -119,7 +114,6 @@ impl JobLedger {
     /// Notes that the office applies a write in a cluster, before the request is sent.
     pub(crate) fn note_apply(&mut self, mark: Mark, city: usize) {
         let write = &mut self.writes[mark as usize];
-        write.is_applied_after_arrival |= self.is_linked && write.has_arrived && !write.has_detour;
         write.has_detour = true;
         write.applied_in = Some(city);
     }
@@ -133,6 +127,11 @@ impl JobLedger {
     pub(crate) fn is_of_deleted_collection(&self, job: &str, marks: &[Mark]) -> bool {
         self.writes.iter().any(|write| write.is_of_deleted_collection && write.intent.job == job)
             && marks.iter().all(|mark| self.writes[*mark as usize].is_of_deleted_collection)
+    }
+
+    /// Whether a device that showed no job has made one of these writes.
+    pub(crate) fn has_blind_write(&self, marks: &[Mark]) -> bool {
+        marks.iter().any(|mark| self.writes[*mark as usize].is_blind)
     }
 
     /// Whether a core has lost data since the write began.
@@ -197,10 +196,7 @@ impl JobLedger {
                 );
             }
             _ if found == 0 && write.has_come_with_base => {
-                self.findings.excuse(Excuse::DetourWritesItsBase, self.name(mark), evidence);
-            }
-            _ if found == 2 && write.is_applied_after_arrival => {
-                self.findings.excuse(Excuse::MovedWorkCountsTwice, self.name(mark), evidence);
+                self.findings.excuse(Excuse::PutCreatesWholeDocument, self.name(mark), evidence);
             }
             _ if found > 1 && write.is_retried_after_loss => {
                 self.findings.excuse(Excuse::RetriedAfterLoss, self.name(mark), evidence);
@@ -226,10 +222,6 @@ impl JobLedger {
             (Excuse::DeletedWithCollection, "its collection was deleted before it had a version".to_owned())
         } else if write.is_lost {
             (Excuse::LostWithCore, "no surviving node had it".to_owned())
-        } else if write.has_met_answer {
-            (Excuse::AnswerDropsLaterWrite, "it was in no candidate of an answered question".to_owned())
-        } else if write.has_lost_question {
-            (Excuse::QuestionAboutDeleteVanishes, "the question about its deleted job has vanished".to_owned())
         } else {
             return self.findings.fail(format!("{} is missing {when}; {write:?}", self.name(mark)));
         };
@@ -239,16 +231,13 @@ impl JobLedger {
     /// Judges that a write is in its job more than once.
     pub(super) fn judge_double(&self, mark: Mark, when: &str) {
         let write = &self.writes[mark as usize];
-        let (excuse, evidence) = if write.has_come_with_base {
-            (Excuse::DetourWritesItsBase, "it has also come with the base of another write".to_owned())
-        } else if write.is_applied_after_arrival {
-            (Excuse::MovedWorkCountsTwice, "a cluster had it before the office applied it".to_owned())
-        } else if write.is_retried_after_loss {
-            (Excuse::RetriedAfterLoss, "its device has retried it".to_owned())
-        } else {
-            return self.findings.fail(format!("{} counts twice {when}; {write:?}", self.name(mark)));
-        };
-        self.findings.excuse(excuse, self.name(mark), format!("it counts twice {when}: {evidence}"));
+        match write.is_retried_after_loss {
+            true => {
+                let evidence = format!("it counts twice {when}: its device has retried it");
+                self.findings.excuse(Excuse::RetriedAfterLoss, self.name(mark), evidence);
+            }
+            false => self.findings.fail(format!("{} counts twice {when}; {write:?}", self.name(mark))),
+        }
     }
 
     pub(crate) fn name(&self, mark: Mark) -> String {

@@ -22,7 +22,6 @@ use skerry_model::transaction::{Action, Committed, Transaction};
 use super::super::World;
 use super::super::edges::{ORDER_DOCUMENTS, STRICT};
 use super::super::machine::Machine;
-use crate::checkers::excuse::{Excuse, Findings};
 use crate::checkers::ledger::{Ledger, Mark, Witness};
 use crate::checkers::{Added, COUNTER_BASE, Shown, orders};
 use crate::cities::CITIES;
@@ -106,6 +105,8 @@ struct Plans {
     next: BTreeMap<Purchase, u32>,
     /// The payments with a key that were sent once, and their clusters. `None` until the clusters are linked.
     repeatable: Option<Vec<(u32, usize)>>,
+    /// The first commit of each acknowledged payment with a key.
+    commits: BTreeMap<u32, String>,
     /// Each unanswered write at a node holds a clone.
     writing: Arc<()>,
 }
@@ -118,6 +119,7 @@ impl Customers {
             random: StdRng::seed_from_u64(seed),
             next: BTreeMap::new(),
             repeatable: None,
+            commits: BTreeMap::new(),
             writing: Arc::default(),
         };
         Self { ledger: Arc::new(Mutex::new(ledger)), plans: Arc::new(Mutex::new(plans)) }
@@ -141,7 +143,7 @@ impl Customers {
         match kind {
             0..3 => self.buy(machine, city, Purchase::Payment, false),
             3..6 => self.buy(machine, city, Purchase::Payment, true),
-            6 | 7 => self.repeat(machine, city, &world.findings),
+            6 | 7 => self.repeat(machine, city),
             8 | 9 => self.buy(machine, city, Purchase::Visit, false),
             10 | 11 => self.buy(machine, city, Purchase::Rent, false),
             12 => self.buy_at_edge(world, Purchase::Visit),
@@ -181,8 +183,10 @@ impl Customers {
             repeatable.push((number, city));
         }
         let ledger = Arc::clone(&self.ledger);
+        let plans = Arc::clone(&self.plans);
         self.spawn_write(machine, async move {
-            if send(&services, purchase, number, has_key).await.result.is_ok() {
+            if let Ok(committed) = send(&services, purchase, number, has_key).await.result {
+                plans.lock().commits.extend(has_key.then_some((number, without_timeline(&committed.scn))));
                 ledger.lock().acknowledge(&purchase.name(number), Witness::Cluster(city));
             }
         });
@@ -204,32 +208,24 @@ impl Customers {
     }
 
     /// Repeats the oldest payment of another cluster, as a client does after a failover.
-    fn repeat(&self, machine: &Machine, city: usize, findings: &Findings) {
+    fn repeat(&self, machine: &Machine, city: usize) {
         let Some(services) = machine.services() else { return };
         let take = |all: &mut Vec<(u32, usize)>| all.extract_if(.., |(_, first)| *first != city).next();
         let Some((number, _)) = self.plans.lock().repeatable.as_mut().and_then(take) else { return };
         let (ledger, name) = (Arc::clone(&self.ledger), Purchase::Payment.name(number));
-        let findings = findings.clone();
+        let plans = Arc::clone(&self.plans);
         self.spawn_write(machine, async move {
             let before = read_together(&services, &PAYMENT_DOCUMENTS).await.unwrap_or_default();
 
             ledger.lock().repeat(&name);
             let answer = send(&services, Purchase::Payment, number, true).await;
-            let mut is_held = false;
-            for at in PAYMENT_DOCUMENTS.iter().filter(|_| answer.is_repeated) {
-                is_held |= services.links.is_held(at.clone()).await == Ok(true);
-            }
-            if answer.result.is_ok() {
+            if let Ok(committed) = answer.result {
+                // After a failover, the mark can also stand on the response of this very request.
+                let first = plans.lock().commits.get(&number).cloned();
+                let is_first_commit = first.map(|first| first == without_timeline(&committed.scn));
                 let mut ledger = ledger.lock();
-                ledger.answer_repeat(&name, answer.is_repeated, &before);
-                match is_held {
-                    true => findings.excuse(
-                        Excuse::RepeatOfHeldWrite,
-                        &name,
-                        format!("cluster {city} holds one of its documents"),
-                    ),
-                    false => ledger.acknowledge(&name, Witness::Cluster(city)),
-                }
+                ledger.answer_repeat(&name, if answer.is_repeated { is_first_commit } else { Some(false) }, &before);
+                ledger.acknowledge(&name, Witness::Cluster(city));
             }
         });
     }
@@ -283,4 +279,9 @@ pub(super) async fn read_together(services: &Services, documents: &BTreeSet<Addr
 
 fn address(document: &str) -> Address {
     document.parse().expect("it is a valid address")
+}
+
+/// A cluster puts its own timeline before the SCN of a repeated response.
+fn without_timeline(moment: &str) -> String {
+    moment.rsplit('.').next().unwrap_or(moment).to_owned()
 }

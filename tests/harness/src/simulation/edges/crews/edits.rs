@@ -67,14 +67,10 @@ impl Company {
     /// The answer to the question about a field, or with `may_choose` to a conflict of the whole job.
     pub(super) fn answer(&self, open: &Conflicts, may_choose: bool, random: &mut StdRng) -> Option<Settle> {
         let is_wanted = |path: &str| path.strip_prefix('/') == Some(UNSURE) || (may_choose && path.is_empty());
-        let OpenConflict { conflict, shown, .. } = open.conflicts.iter().find(|it| is_wanted(&it.conflict.path))?;
+        let OpenConflict { conflict, .. } = open.conflicts.iter().find(|it| is_wanted(&it.conflict.path))?;
         let choice = if conflict.path.is_empty() {
             let seen = conflict.candidates.iter().flat_map(|it| marks_in(it.value.to_string().as_bytes()));
-            let ledger = &mut self.books().ledger;
-            ledger.allow_removal(seen);
-            for mark in shown.iter().flat_map(|job| marks_in(job.to_string().as_bytes())) {
-                ledger.write(mark).has_met_answer = true;
-            }
+            self.books().ledger.allow_removal(seen);
             Choice::Candidate(random.random_range(0..conflict.candidates.len()).try_into().ok()?)
         } else {
             Choice::Remove

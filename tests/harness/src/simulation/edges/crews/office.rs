@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use rand::RngExt as _;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use skerry_api::bodies::Wanted;
 use skerry_api::claims::{Claim, ClaimedWrite};
 use skerry_api::client::Client;
@@ -28,7 +28,7 @@ use crate::checkers::excuse::Excuse;
 use crate::checkers::jobs::files::{self, INTERNAL, names_in};
 use crate::checkers::jobs::rights::{OFFICE, Technician};
 use crate::checkers::jobs::writes::Intent;
-use crate::checkers::jobs::{ENDS, Mark, SECRET, marker};
+use crate::checkers::jobs::{ENDS, Mark, SECRET, marker, marks_in};
 
 /// A job ends within this time, or after [`LONG_STAY_MS`].
 const SHORT_STAY_MS_MAX: i64 = 2_500;
@@ -247,19 +247,13 @@ impl Desk {
         let read = Some(self.pick_job()).filter(|other| other != key).map(|other| format!("{JOBS}/{other}"));
         let transaction = TransactionBody { read: read.into_iter().collect(), write: vec![body_of(key, write), hour] };
         let idempotency_key = mark.to_string().parse().expect("it is a valid key");
-        let Ok(first) = client.run(&transaction, Some(&idempotency_key)).await else { return false };
+        if client.run(&transaction, Some(&idempotency_key)).await.is_err() {
+            return false;
+        }
         self.confirm_write(client, key, mark).await;
         let repeated = self.elsewhere(client, OFFICE).run_marked(&transaction, Some(&idempotency_key)).await;
         match repeated {
             Ok(answer) if answer.is_repeated || self.has_met_loss() => {}
-            Ok(answer) if answer.result.scn == first.scn => {
-                let evidence = format!("the repeated request has got the commit {}", first.scn);
-                self.company.findings.excuse(
-                    Excuse::RepeatIsNotMarked,
-                    format!("the idempotency key {mark}"),
-                    evidence,
-                );
-            }
             Ok(_) => self.company.findings.fail(format!("another node does not know the idempotency key {mark}")),
             Err(_) => {}
         }
@@ -383,9 +377,13 @@ impl Desk {
         } else if problem.is_erased() {
             Some(Excuse::WorkOfErasedJob)
         } else if says("choose its fields") {
-            write.base.is_none().then_some(Excuse::BlindSaveNeedsChoice)
+            // The base of a further save has the blind one.
+            let is_further =
+                |base: &Map<String, Value>| ledger.has_blind_write(&marks_in(json!(base).to_string().as_bytes()));
+            write.base.as_ref().is_none_or(is_further).then_some(Excuse::BlindSaveNeedsChoice)
         } else if says("it edits a text that has changed since") {
-            write.base.is_none().then_some(Excuse::SpliceCannotBeApplied)
+            let is_sent_again = marks.iter().any(|mark| ledger.has_met_loss(*mark));
+            (write.base.is_none() && is_sent_again).then_some(Excuse::SpliceLostItsBase)
         } else if says("the resolver cannot decide") || says("the resolver leaves a decision") {
             self.company.has(Feature::Questions).then_some(Excuse::ResolverRefusesWork)
         } else if says("it names a removed file") {

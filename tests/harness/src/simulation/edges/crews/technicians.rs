@@ -10,6 +10,7 @@ use skerry_edge::replica::StrandedChange;
 use skerry_edge::{Edge, Operation};
 use skerry_model::document::View;
 use skerry_model::engine::Write;
+use skerry_model::request::DocumentChange;
 use skerry_model::request::{Conditions, ETag, WriteRequest};
 use skerry_model::transaction::{Action, Transaction};
 
@@ -162,7 +163,9 @@ impl Visit {
 
     async fn write(&self, key: &str, Edit { mark, write }: Edit, base: Option<&ETag>) -> bool {
         let request = WriteRequest { base: base.cloned(), ..write.into() };
-        let written = self.edge.write(address(JOBS, key), request.clone()).await.map(drop);
+        let lacks_job = self.edge.reader().get(&address(JOBS, key)).is_err();
+        let written = self.edge.write(address(JOBS, key), request.clone()).await.map(|written| written.change);
+        self.company.books().ledger.write(mark).is_blind = lacks_job || written == Ok(DocumentChange::Created);
         tracing::info!(self.name, key, mark, ?request, ?written, "a technician writes");
         self.acknowledge(mark, written.is_ok())
     }

@@ -44,6 +44,7 @@ fn main() -> ExitCode {
         story::a_delete_against_an_edit_is_explained_tried_and_settled,
         story::a_plugin_is_tried_deployed_and_rolled_back,
         story::stranded_work_is_found_at_the_core_and_decided_at_the_edge,
+        story::the_office_applies_one_field_of_refused_work,
         collections::a_table_is_counted_filtered_sorted_and_paged,
         collections::the_editor_loses_neither_text_nor_the_writes_of_others,
         collections::a_collection_gets_an_index_and_a_schema_and_is_deleted,

@@ -183,3 +183,24 @@ pub(crate) fn stranded_work_is_found_at_the_core_and_decided_at_the_edge(browser
     until_reads(&url, "tent", &json!({ "new": true }));
     browser.assert_unharmed();
 }
+
+pub(crate) fn the_office_applies_one_field_of_refused_work(browser: &Browser) {
+    let (cluster, url) = cluster(1, 1);
+    put(&url, "rope", &json!({ "price": 1 }));
+    let edge = Edge::start(&cluster, "shop");
+    until_reads(&edge.url(), "rope", &json!({ "price": 1 }));
+    send("POST", &format!("{}/v1/sync/offline", edge.url()), None);
+    put(&edge.url(), "rope", &json!({ "price": -1, "note": "frayed" }));
+    let schema = json!({ "properties": { "price": { "minimum": 0 } } });
+    send("PUT", &format!("{url}/v1/collections/items/schema"), Some(&schema));
+    send("POST", &format!("{}/v1/sync/online", edge.url()), None);
+    run(BINARIES.edge, &edge.url(), &["sync"]).unwrap();
+
+    browser.open(&format!("{url}/?page=waiting"));
+    browser.click("Choose fields");
+    browser.click_on("input[type=checkbox][name*='/note']");
+    browser.click("Apply these fields, and discard the others");
+    browser.loses("Choose fields");
+    until_reads(&url, "rope", &json!({ "price": 1, "note": "frayed" }));
+    browser.assert_unharmed();
+}

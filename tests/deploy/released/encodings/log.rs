@@ -9,6 +9,7 @@ use skerry_host::shard::claims::Claims;
 use skerry_host::shard::format::Format;
 use skerry_host::shard::keys::answer::ErasedViews;
 use skerry_host::shard::keys::attachment::{FileChange, FileState, StoredFile, Upload};
+use skerry_host::shard::keys::decided::{Decider, WorkOutcome};
 use skerry_host::shard::keys::erasure::{Erasure, ErasureScope};
 use skerry_host::shard::keys::head::StoredSize;
 use skerry_host::shard::keys::refused::ListedWork;
@@ -34,6 +35,7 @@ pub(super) fn cases() -> Vec<Case> {
         record("documents/signature-and-marks", write(Vec::new()).into()),
         record("documents/consuming", write(vec![LinkNote::deciding(WORK_ID, None)]).into()),
         Case::cbor("note/consuming", &LinkNote::deciding(WORK_ID, None)),
+        Case::cbor("note/deciding", &LinkNote::deciding(WORK_ID, Some(&decider()))),
         Case::cbor("row/version", &version_row()),
     ];
     for (name, step) in steps() {
@@ -77,6 +79,7 @@ pub(super) fn steps() -> Vec<(&'static str, SettingStep)> {
         ("remove-rule", SettingStep::SetRule { name: name.clone(), plugin: None }),
         ("together", SettingStep::Together { name: name.clone(), parts }),
         ("set-expiry", SettingStep::SetExpiry { name: name.clone(), expiry: Some(expiry) }),
+        ("set-reviewers", SettingStep::SetReviewers { name: name.clone(), role: Some("office".to_owned()) }),
         ("remove-expiry", SettingStep::SetExpiry { name, expiry: None }),
         ("set-file-store", SettingStep::SetFileStore(file_store())),
     ]
@@ -101,6 +104,7 @@ pub(super) fn effects() -> Vec<(&'static str, RepeatableEffect)> {
     vec![
         ("list-work", RepeatableEffect::ListWork(vec![listed])),
         ("discard-work", RepeatableEffect::DiscardWork(vec![WORK_ID, Nonce::from_bytes([9; 16])])),
+        ("decide-work", RepeatableEffect::DecideWork(vec![(WORK_ID, decider())])),
         ("hide-history", RepeatableEffect::HideHistory(erasures)),
         (
             "remove-views",
@@ -125,6 +129,10 @@ pub(super) fn effects() -> Vec<(&'static str, RepeatableEffect)> {
             },
         ),
     ]
+}
+
+pub(super) fn decider() -> Decider {
+    Decider { outcome: WorkOutcome::AppliedInPart, name: "app:bob".to_owned(), keeps_content: true }
 }
 
 fn erasure(key: &str, scope: ErasureScope) -> Erasure {

@@ -90,6 +90,13 @@ fn additions_encode_to_their_released_bytes() {
 }
 
 #[test]
+fn all_cases_decode_and_encode_to_themselves() {
+    for Case { name, bytes, recode } in cases().into_values() {
+        assert_eq!(hex::encode(recode(&bytes)), hex::encode(bytes), "{name}");
+    }
+}
+
+#[test]
 fn released_bytes_decode_and_encode_to_themselves() {
     check(&cases(), |case, bytes| (case.recode)(bytes));
 }

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use skerry_channel::authority::{Authority, Scope, Signature};
 use skerry_channel::message::Report;
-use skerry_host::consensus::network::call::{PeerCall, TransactionSender};
+use skerry_host::consensus::network::call::{PeerCall, TransactionSender, Undelete};
 use skerry_host::consensus::network::message::{Contact, Reply, Request, Response};
+use skerry_host::evaluate::etag;
 use skerry_host::messages::transaction::{DocumentPlan, OpenRequest, Role, TransactionRequest, Visit};
 use skerry_host::shard::keys::erasure::ErasureScope;
 use skerry_host::sync::SyncService;
@@ -15,7 +16,7 @@ use skerry_model::request::WriteRequest;
 use skerry_model::transaction::TransactionId;
 use skerry_model::{CatalogVersion, NodeId, Nonce, ShardId};
 
-use super::values::{SCN, TIME_MS, VERSION, WORK_ID, address, document, file_store, rights, signature};
+use super::values::{SCN, TIME_MS, TIMELINE, VERSION, WORK_ID, address, document, file_store, rights, signature};
 use super::{Case, connection, decoded, log};
 
 pub(super) fn cases() -> Vec<Case> {
@@ -61,6 +62,8 @@ fn writes() -> Vec<Case> {
         sender: TransactionSender { scope, consumes, decider: None },
         request: request.clone(),
     };
+    let sender = TransactionSender { scope: Scope::KeyChecked, consumes: Some(WORK_ID), decider: Some(log::decider()) };
+    let undelete = Undelete { at: address("1"), deleted: etag(TIMELINE, VERSION, None), is_dry_run: false };
     let write = |authority| PeerCall::Write { authority, at: address("1"), request: delete() };
     vec![
         call("write/rights", write(Authority::UnsignedClient { user: None, scope: by_content() })),
@@ -69,6 +72,8 @@ fn writes() -> Vec<Case> {
         call("open/writer-and-rights", open),
         call("visit/rights", visit(by_content(), None)),
         call("visit/consumes", visit(Scope::KeyChecked, Some(WORK_ID))),
+        call("visit/decider", PeerCall::Transaction { sender, request: request.clone() }),
+        call("undelete", PeerCall::Undelete { authority: signed(), request: Box::new(undelete) }),
         call("visit/consumes-and-rights", visit(by_content(), Some(WORK_ID))),
     ]
 }

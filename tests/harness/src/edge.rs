@@ -258,14 +258,11 @@ impl Edge {
     /// Pushes and pulls until edge and core have exchanged all changes.
     pub fn settle(&mut self, core: &mut Core) {
         self.hello(core);
-        for _ in 0..EXCHANGES_MAX {
+        let is_settled = |_| {
             self.push(core, false, false);
-            let came = self.pull(core, false, false);
-            if !came && self.replica().ready_shards().is_empty() {
-                return;
-            }
-        }
-        panic!("the edge {} and its core still exchange changes", self.name);
+            !self.pull(core, false, false) && self.replica().ready_shards().is_empty()
+        };
+        assert!((0..EXCHANGES_MAX).any(is_settled), "the edge and its core still exchange changes");
     }
 
     /// The document as readers see it, and its number of open conflicts.

@@ -140,17 +140,13 @@ impl PresentVersion<'_> {
             let detail = format!("it edits {path}, and {BUILDS_ON}the stranded change {earlier}");
             return Err(Problem::new(ProblemKind::Refused, detail));
         }
-        // The resolver is missing here, so the core decides.
+        // The resolver is missing here, so the core decides. But it would merge a splice as a whole text, with the words of its base.
         if matches!(self.decider, Decider::Missing(_))
             && revived.is_none()
             && content.as_ref().is_some_and(|content| *content != seen)
-            && write != Write::Delete
+            && matches!(write, Write::Put(_) | Write::Patch(_))
         {
-            let whole = match mode.write_of(&late) {
-                Write::Operation(operation) => Write::Put(spliced(&operation, self.text, &seen)?),
-                other => other,
-            };
-            match json.apply_late(&whole, &WriteContext { seen: Some(&seen), ..*context }) {
+            match json.apply_late(&mode.write_of(&late), &WriteContext { seen: Some(&seen), ..*context }) {
                 Err(_) if mode == Mode::Retry => {}
                 delta => return kept(delta?),
             }

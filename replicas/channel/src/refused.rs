@@ -87,6 +87,14 @@ impl Ticket {
         Nonce::from_bytes(id)
     }
 
+    /// Whether an edge has written the work with this id before the `other` one. Unlike the order of the ids, that needs no right clock.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn precedes(id: Nonce, other: Nonce) -> bool {
+        let position = |id: Nonce| i16::from_be_bytes([id.as_bytes()[6], id.as_bytes()[7]]);
+        position(other).wrapping_sub(position(id)) > 0
+    }
+
     /// `None` if the change is no retry.
     #[must_use]
     pub fn in_frame(frame: &[u8]) -> Option<Self> {
@@ -284,6 +292,16 @@ mod tests {
         let ids = [ticket(7, 1_000), ticket(8, 1_000), ticket(9, 1_001)].map(|ticket| ticket.id());
         assert!(ids.is_sorted_by(|one, next| one < next));
         assert_eq!(ticket(7, 1_000).offered_to(ClusterId::from_bytes([2; 16]), ShardId::new(3), None).id(), ids[0]);
+    }
+
+    #[test]
+    fn the_order_of_two_writes_does_not_depend_on_their_times() {
+        for position in [7, 0x7fff, 0xffff] {
+            let [first, second] = [ticket(position, 9_000), ticket(position + 1, 1_000)].map(|ticket| ticket.id());
+            assert!(
+                Ticket::precedes(first, second) && !Ticket::precedes(second, first) && !Ticket::precedes(first, first)
+            );
+        }
     }
 
     #[test]

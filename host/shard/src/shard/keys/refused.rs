@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use skerry_channel::refused::{RefusedWork, WorkFate};
+use skerry_channel::refused::{RefusedWork, Ticket, WorkFate};
 use skerry_channel::rights::Rights;
 use skerry_model::attachment::Attachment;
 use skerry_model::request::Address;
@@ -107,10 +107,11 @@ pub fn read(rows: &dyn OrderedStore, id: Nonce) -> Result<Option<ListedWork>, Er
 #[doc(hidden)]
 pub fn earlier_for(rows: &dyn OrderedStore, later: &ListedWork, at: &Address) -> Result<Option<Nonce>, Error> {
     let all = KeyRange::prefix(of_writer(RowKind::RefusedByOwner, &later.writer));
-    let earlier = all.behind(counted_key(RowKind::RefusedByOwner, &later.writer, later.id), Direction::Backward);
-    for (counted, _) in rows.scan(&earlier, Limit::rows(LISTED_WORK_MAX), Direction::Forward)? {
-        let id = counted.last_chunk().ok_or_else(|| super::malformed("size of refused work", &counted))?;
-        if let Some(ListedWork { id, replica, work, .. }) = read(rows, Nonce::from_bytes(*id))?
+    for (counted, _) in rows.scan(&all, Limit::rows(LISTED_WORK_MAX), Direction::Forward)? {
+        let id =
+            Nonce::from_bytes(*counted.last_chunk().ok_or_else(|| super::malformed("size of refused work", &counted))?);
+        if Ticket::precedes(id, later.id)
+            && let Some(ListedWork { replica, work, .. }) = read(rows, id)?
             && replica == later.replica
             && work.writes.iter().any(|write| write.at == *at)
         {

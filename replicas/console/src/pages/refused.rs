@@ -138,7 +138,8 @@ fn choices(write: &ClaimedWrite, PreviewedWrite { present, .. }: &PreviewedWrite
 
 pub(super) fn apply_fields(api: &Api, id: &str, form: &Form) -> Result<Markup, Problem> {
     let mut fields = BTreeMap::<_, Vec<_>>::new();
-    for name in form.names() {
+    // The script of the console adds a field of its own to each form.
+    for name in form.names().filter(|name| name.starts_with('[')) {
         let mut parts = serde_json::from_str::<Vec<String>>(name).map_err(malformed)?.into_iter();
         fields.entry(parts.next().unwrap_or_default()).or_default().extend(parts);
     }

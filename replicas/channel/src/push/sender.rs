@@ -240,6 +240,10 @@ impl Sender {
         if push.is_ahead && !matches!(answer, Pushed::Judged { .. }) {
             return (self, None);
         }
+        // The next incarnation must not continue from such a mark: the core would take it, and so hide the loss.
+        if matches!(answer, Pushed::Elsewhere { incarnation, mark, .. } if self.is_behind(incarnation, mark)) {
+            return (self, Some(Effect::WentBack));
+        }
         self.heard.last = answer.last().or(self.heard.last);
         match answer {
             Pushed::Judged { mark, verdicts, takes_ahead, .. } => {
@@ -251,9 +255,6 @@ impl Sender {
                     (self.in_flight, self.may_send_ahead) = (later, takes_ahead);
                 }
                 self.settle(Confirmed { incarnation: push.incarnation, mark }, verdicts)
-            }
-            Pushed::Elsewhere { incarnation, mark, .. } if self.is_behind(incarnation, mark) => {
-                (self, Some(Effect::WentBack))
             }
             Pushed::Elsewhere { incarnation, mark, runs } => {
                 let place = incarnation.zip(mark).map(|(incarnation, mark)| Confirmed { incarnation, mark });
@@ -492,12 +493,18 @@ mod tests {
         let sender = drain(sender(), &mut core, &mut outbox(1, 1..3), false);
         let older = core.clone();
         let sender = drain(sender, &mut core, &mut outbox(1, 3..5), false);
-        for mut older in [older, None] {
-            let waiting = outbox(1, 5..6);
-            let (next, effect) = sender.clone().step(Message::Ready { outbox: &waiting, timeline: TIMELINE });
-            let Some(Effect::Send(push)) = effect else { panic!("nothing sent") };
-            let answer = answer(&mut older, &push);
-            assert_eq!(next.step(Message::Answered { answer, outbox: &waiting }).1, Some(Effect::WentBack));
+        for waiting in [outbox(1, 5..6), outbox(2, 1..2)] {
+            for mut older in [older.clone(), None] {
+                let mut sender = sender.clone();
+                for _attempt in 0..2 {
+                    let (next, effect) = sender.step(Message::Ready { outbox: &waiting, timeline: TIMELINE });
+                    let Some(Effect::Send(push)) = effect else { panic!("nothing sent") };
+                    let answer = answer(&mut older, &push);
+                    let (next, effect) = next.step(Message::Answered { answer, outbox: &waiting });
+                    assert_eq!(effect, Some(Effect::WentBack));
+                    sender = next;
+                }
+            }
         }
     }
 

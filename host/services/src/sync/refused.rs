@@ -82,8 +82,12 @@ impl SyncService {
             };
             catalog.format >= Format::CUSTODY && work.writes.iter().filter(has_files).any(lacks_key)
         };
+        // An older node would store the entry without its cursor, and a stale form would then be applied as a creation.
+        let fits_format = |work: &RefusedWork| {
+            catalog.format >= Format::CUSTODY || work.writes.iter().all(|write| write.cursor.is_none())
+        };
         let mut by_home = BTreeMap::<_, Vec<_>>::new();
-        for (ticket, work) in report.offers.iter().filter(|(_, work)| may_list(work)) {
+        for (ticket, work) in report.offers.iter().filter(|(_, work)| may_list(work) && fits_format(work)) {
             let home = self.node.shard_of(&work.writes[0].at.collection, &work.writes[0].at.key);
             if self.home(ticket) == Some(home.id)
                 && self.fate(ticket)? == WorkFate::Absent
@@ -98,22 +102,15 @@ impl SyncService {
             let mut decided = Vec::new();
             if let Some(offered) = by_home.remove(&shard.id) {
                 let mut room = Room::of(&rows, &writer)?;
-                let listed = offered.into_iter().filter(|(_, work)| room.take(work)).map(|(ticket, work)| {
-                    let mut work = work.clone();
-                    // An older node would store the entry without this field.
-                    if catalog.format < Format::CUSTODY {
-                        work.writes.iter_mut().for_each(|write| write.cursor = None);
-                    }
-                    ListedWork {
-                        id: ticket.id(),
-                        timeline: ticket.timeline,
-                        writer: writer.clone(),
-                        replica: replica.clone(),
-                        time_ms,
-                        catalog: catalog.version,
-                        writer_rights: needs_rights(&work).then(|| Arc::clone(&sender.rights)),
-                        work,
-                    }
+                let listed = offered.into_iter().filter(|(_, work)| room.take(work)).map(|(ticket, work)| ListedWork {
+                    id: ticket.id(),
+                    timeline: ticket.timeline,
+                    writer: writer.clone(),
+                    replica: replica.clone(),
+                    time_ms,
+                    catalog: catalog.version,
+                    writer_rights: needs_rights(work).then(|| Arc::clone(&sender.rights)),
+                    work: work.clone(),
                 });
                 let listed = Some(listed.collect::<Vec<_>>()).filter(|listed| !listed.is_empty());
                 effects.extend(listed.map(|listed| (shard.id, RepeatableEffect::ListWork(listed))));

@@ -394,6 +394,8 @@ impl Replica {
             self.put_identity();
         }
         self.make_engines();
+        // The cluster may have raised its format, and so take work that it has declined.
+        self.offer_again();
         self.catalog_changed(&before)
     }
 

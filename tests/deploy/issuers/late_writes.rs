@@ -52,6 +52,26 @@ fn a_stale_form_doubles_nothing_and_its_fields_can_be_chosen() {
 }
 
 #[test]
+fn a_stale_form_doubles_nothing_in_a_document_that_was_deleted_and_is_back() {
+    let (core, provider) = start(1, &RIGHTS);
+    let office = core.token("office", "write");
+    put(&core, "orders", "1", &json!({ "to": "ann", "lines": ["valve"] }));
+    let edge = open(&core, "ann", &provider.token(json!({})));
+    core.operator(&["delete", "orders", "1"]).unwrap();
+    await_keys(&edge, &[]);
+    edge.inner().set_online(false);
+    let back = json!({ "to": "office", "lines": ["valve"] });
+    put(&core, "orders", "1", &back);
+
+    edge.write(order("1"), whole(&json!({ "to": "ann", "lines": ["valve", "pipe"] }))).unwrap();
+    edge.inner().set_online(true);
+    let entry = await_entry(&core, &office);
+    let id = entry.rsplit('/').next().unwrap();
+    contains(core.operator(&["stranded", "apply", id]).unwrap_err(), "choose its fields");
+    assert_eq!(stored(&core, "orders", "1"), back);
+}
+
+#[test]
 fn concurrent_creations_under_a_selector_merge() {
     let (core, provider) = start(1, &RIGHTS);
     let edge = open(&core, "ann", &provider.token(json!({})));

@@ -148,9 +148,12 @@ impl Replica {
         let evaluated = self.evaluate(&target, (scratch, is_new), &request.write, version, seen, basis);
         let evaluated = evaluated.map_err(|problem| self.with_advice_to_sync(&target.place, problem))?;
         let create_only = request.conditions.if_none_match == Some(Match::Any);
-        let creation = match may_have_left && !create_only {
+        // A deleted document may have come back outside the selectors.
+        let lacks_published = stored.head.as_ref().is_none_or(|head| head.view.is_none());
+        let is_blind = lacks_published && seen.is_none() && self.is_selected_by_content(&target.place);
+        let creation = match is_blind && !create_only {
             true => self.selected_creation(&target.collection, target.shard, &request.write)?,
-            false if stored.head.is_none() => self.continued_creation(&target.place, &request.write, seen)?,
+            false if lacks_published => self.continued_creation(&target.place, &request.write, seen)?,
             false => None,
         };
         self.prepare_change(target, stored, shown.as_ref(), evaluated, FrameMarks { create_only, creation })

@@ -93,17 +93,20 @@ fn word_edits(old: &[char], new: &[char], [for_words, budget]: &mut [StepBudget;
         let (from, to) = (old_starts[changed.old.start], new_starts[changed.new.start]);
         let (old, new) = (&old[from..old_starts[changed.old.end]], &new[to..new_starts[changed.new.end]]);
         let steps_max = budget.take(old.len() + new.len()).max(CORRECTION_STEPS_MAX);
-        let found = without_chance_matches(anchored_edits(old, new, ANCHOR_CHARACTERS, steps_max));
+        let found = without_chance_matches(old, anchored_edits(old, new, ANCHOR_CHARACTERS, steps_max));
         found.into_iter().map(move |edit| edit.after(from, to))
     };
     anchored_edits(&old_words, &new_words, ANCHOR_WORDS, steps_max).into_iter().flat_map(in_characters).collect()
 }
 
 /// Joins edits that have only a few characters between them, unless all of them together are a small correction.
-fn without_chance_matches(mut edits: Vec<Edit>) -> Vec<Edit> {
+fn without_chance_matches(old: &[char], mut edits: Vec<Edit>) -> Vec<Edit> {
     if edits.iter().map(|edit| edit.old.len() + edit.new.len()).sum::<usize>() > CORRECTION_STEPS_MAX {
         edits.dedup_by(|next, last| {
-            let is_near = next.old.start - last.old.end < KEPT_CHARACTERS_MIN;
+            let between = &old[last.old.end..next.old.start];
+            // Insertions into different lines stay apart, so that a concurrent one stays in its line.
+            let keeps_lines = last.old.is_empty() && next.old.is_empty() && between.contains(&'\n');
+            let is_near = between.len() < KEPT_CHARACTERS_MIN && !keeps_lines;
             if is_near {
                 (last.old.end, last.new.end) = (next.old.end, next.new.end);
             }
@@ -337,6 +340,7 @@ mod tests {
         };
         assert_eq!(removed("tea. End", "three dark rolls. End"), "ea");
         assert_eq!(removed("see example.org now", "see https://example.org/docs.html now"), "");
+        assert_eq!(removed("tea\nham\n", "tea, green\nham, sliced\n"), "");
         let lines = |end: &str| (0..300).map(|line| format!("this is line {line}{end}\n")).collect::<String>();
         assert_eq!(removed(&lines(""), &lines(";")), "");
     }

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use skerry_edge::replica::Resolvers;
@@ -12,28 +11,16 @@ use skerry_host::shard::format::Format;
 use skerry_model::PluginDigest;
 use skerry_model::document::View;
 use skerry_model::engine::Write;
-use skerry_model::policy::{MergePolicy, Resolver, World};
+use skerry_model::policy::World;
 use skerry_model::request::{Address, ETag};
 use skerry_runtime::standard;
 use skerry_tests::core::Core;
 use skerry_tests::edge::Edge;
 use skerry_tests::tills::RELEASED_STOCK;
 
-use crate::world::bundled;
+use crate::world::{WithoutPlugins, bundled};
 
 const TILLS_MAX: usize = 5;
-
-struct WithoutPlugins;
-
-impl Resolvers for WithoutPlugins {
-    fn resolver(&self, _: PluginDigest, _: &dyn Fn() -> Option<Bytes>) -> Result<Arc<dyn Resolver>, String> {
-        Err("does not run here".to_owned())
-    }
-
-    fn merge_policy(&self, _: PluginDigest, _: &dyn Fn() -> Option<Bytes>) -> Result<Arc<dyn MergePolicy>, String> {
-        Err("does not run here".to_owned())
-    }
-}
 
 #[derive(Debug, Clone)]
 enum Event {

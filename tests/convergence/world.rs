@@ -76,6 +76,19 @@ impl replica::Resolvers for Bundled {
     }
 }
 
+/// The plugins of an edge that runs none.
+pub(super) struct WithoutPlugins;
+
+impl replica::Resolvers for WithoutPlugins {
+    fn resolver(&self, _: PluginDigest, _: &dyn Fn() -> Option<Bytes>) -> Result<Arc<dyn Resolver>, String> {
+        Err("does not run here".to_owned())
+    }
+
+    fn merge_policy(&self, _: PluginDigest, _: &dyn Fn() -> Option<Bytes>) -> Result<Arc<dyn MergePolicy>, String> {
+        Err("does not run here".to_owned())
+    }
+}
+
 pub(super) struct World {
     pub(super) core: Core,
     pub(super) edges: [Edge; 2],
@@ -104,12 +117,13 @@ impl World {
             core.step(&CatalogStep::ActivatePlugin { name, world, version });
         }
         for (name, policy) in collections {
+            let text = if *policy == "counter" { Vec::new() } else { text.to_vec() };
             let (name, policy) = (name.parse().unwrap(), policy.parse().unwrap());
             core.step(&CatalogStep::CreateCollection {
                 name,
                 policy,
                 template: None,
-                text: text.to_vec(),
+                text,
                 settle: false,
                 inbox: None,
                 local: false,

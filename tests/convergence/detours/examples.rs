@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 use skerry_model::engine::Write;
 
-use super::{EDGE, Life, Outcome, Play, STEP_MS, STOCK, at};
+use super::STOCK;
+use super::play::{EDGE, Outcome, Play, STEP_MS, Setup, at};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Route {
@@ -61,7 +62,7 @@ impl Play {
 
 impl Example {
     fn by(&self, route: Route) -> (Outcome, bool) {
-        let mut play = Play::new(self.policy, Life::Shared);
+        let mut play = Play::new(Setup::of(self.policy));
         play.world.core.write(&at(), write_of(&self.shared)).unwrap();
         play.sync();
         for patch in &self.others {
@@ -129,7 +130,7 @@ fn an_item_that_is_removed_and_added_again_stays_one_item() {
 
 #[test]
 fn an_edit_of_a_record_that_has_lost_does_not_reach_the_winner() {
-    let mut play = Play::new("lww", Life::Shared);
+    let mut play = Play::new(Setup::of("lww"));
     play.edge.write(&at(), Write::Patch(json!({ "booking": { "by": "bob" } }))).unwrap();
     play.edge.write(&at(), Write::Patch(json!({ "booking": { "paid": true } }))).unwrap();
     play.world.core.now_ms += STEP_MS;
@@ -180,14 +181,26 @@ fn a_save_that_is_sent_twice_counts_once() {
     form["lines"].as_array_mut().unwrap().push("valve".into());
     let save = || Write::Put(form.as_object().unwrap().clone());
     for route in DETOURS {
-        let mut play = Play::new("lww", Life::Shared);
+        let mut play = Play::new(Setup::of("lww"));
         let base = play.edge.etag(&at());
         (0..2).for_each(|_| play.edge.write_on(&at(), save(), base.clone()).unwrap());
         assert_eq!(play.take(route).0.order, form, "{route:?}");
     }
-    let mut play = Play::new("lww", Life::Shared);
+    let mut play = Play::new(Setup::of("lww"));
     let base = play.world.core.etag(&at());
     play.begin_epoch();
     (0..2).for_each(|_| play.world.core.write_on(&at(), save(), base.clone()).unwrap());
     assert_eq!(play.outcome().order, form);
+}
+
+#[test]
+fn a_retry_is_not_judged_by_the_document_of_a_lost_core() {
+    let mut play = Play::new(Setup::of("lww"));
+    play.edge.write(&at(), Write::Patch(json!({ "paid": true }))).unwrap();
+    play.restore();
+    play.edge.hear_of_restore(&play.world.core, false);
+    play.edge.retry_all();
+    play.pull();
+    play.edge.retry_all();
+    assert_eq!(play.outcome().order["paid"], true);
 }

@@ -7,34 +7,19 @@
 //! `PROPTEST_CASES` sets the number of cases, and `PROPTEST_RNG_SEED` chooses others.
 
 mod examples;
+mod found;
 mod order;
-
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+mod play;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use serde_json::{Value, json};
-use skerry_channel::authority::{Authority, Scope, Signature};
-use skerry_channel::rights::Rights;
-use skerry_host::shard::catalog::CatalogStep;
-use skerry_host::shard::format::Format;
-use skerry_model::engine::Write;
-use skerry_model::request::Address;
-use skerry_tests::core::Core;
-use skerry_tests::edge::Edge;
+use serde_json::Value;
 
 use self::order::{Action, Edit, Form, edit};
-use crate::world::{World, bundled};
+use self::play::{EDGE, Life, OWN_NUMBERS, Outcome, Play, Setup, at};
 
 const STOCK: &str = "plugin:stock";
 const POLICIES: [&str; 3] = ["lww", "json", STOCK];
-const EDGE: &str = "van";
-/// The time between two edits, in milliseconds.
-const STEP_MS: u64 = 1_000;
-/// The first of the values that each side writes.
-const OWN_NUMBERS: u32 = 10;
-const OTHERS_NUMBERS: u32 = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Detour {
@@ -89,23 +74,10 @@ impl Detour {
     }
 }
 
-/// How the life of the order differs from edits of an order that both sides have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Life {
-    Shared,
-    /// Each side creates the order before its edits.
-    CreatedTwice,
-    /// The edge deletes the order after its edits.
-    DeletedAtEdge,
-    /// The others delete the order after their edits.
-    DeletedAtCore,
-}
-
 #[derive(Debug, Clone)]
 struct Case {
-    policy: &'static str,
+    setup: Setup,
     detour: Detour,
-    life: Life,
     own: Vec<Edit>,
     others: Vec<Edit>,
     /// For each own edit, how many of the others' edits are earlier.
@@ -136,237 +108,57 @@ fn case() -> impl Strategy<Value = Case> {
         1 => Just(Life::DeletedAtEdge),
         1 => Just(Life::DeletedAtCore),
     ];
-    (prop::sample::select(&POLICIES[..]), detour, life, own, others).prop_map(|(policy, detour, life, own, others)| {
+    let setup = (prop::sample::select(&POLICIES[..]), life, prop::bool::weighted(0.7), prop::bool::weighted(0.3))
+        .prop_map(|(policy, life, has_plugins, books_hours)| Setup { policy, life, has_plugins, books_hours });
+    (setup, detour, own, others).prop_map(|(mut setup, detour, own, others)| {
         let (mut own, mut earlier): (Vec<_>, Vec<_>) = own.into_iter().unzip();
         earlier.sort_unstable();
         // One request is one write, and has the time of its arrival.
         if let Detour::Base { .. } = detour {
             own.truncate(1);
             earlier = vec![others.len()];
+            setup.books_hours = false;
         }
-        let life = match (detour, life) {
+        setup.life = match (detour, setup.life) {
             (Detour::Base { .. }, Life::CreatedTwice | Life::DeletedAtEdge)
             // An undelete is an edit, which the direct route lacks.
             | (Detour::UndoneDelete { .. }, Life::DeletedAtEdge)
             // The copy from a restored core has no deleted documents.
             | (Detour::Restore { .. }, Life::DeletedAtCore) => Life::Shared,
-            _ => life,
+            _ => setup.life,
         };
-        Case { policy, detour, life, own, others, earlier }
+        Case { setup, detour, own, others, earlier }
     })
-}
-
-fn at() -> Address {
-    Address { collection: "orders".parse().unwrap(), key: "1".parse().unwrap() }
-}
-
-/// An edge whose rights cover no order.
-fn refused() -> Authority {
-    let rights = Arc::new(Rights::of(["write:orders:team=nobody".parse().unwrap()].into()).unwrap());
-    Authority::Client { signature: Signature::new(EDGE, &rights), scope: Scope::of(&rights) }
-}
-
-/// What a route has led to.
-struct Outcome {
-    /// Null if it is deleted.
-    order: Value,
-    /// The values of all candidates of each conflict.
-    conflicts: BTreeMap<String, BTreeSet<String>>,
-}
-
-impl Outcome {
-    fn shown(&self) -> Value {
-        order::sorted(self.order.clone())
-    }
-
-    /// The order, with the candidates in place of each contested value.
-    fn with_candidates(&self) -> Value {
-        let mut order = self.order.clone();
-        for (path, candidates) in self.conflicts.iter().filter(|(_, candidates)| candidates.len() > 1) {
-            *order.pointer_mut(path).unwrap() = json!(candidates);
-        }
-        order::sorted(order)
-    }
-
-    /// Which fields and lines exist.
-    fn outline(&self) -> Value {
-        let order = self.shown();
-        let lines = Vec::from_iter(order["lines"].as_array().unwrap().iter().map(|line| &line["id"]));
-        json!([Vec::from_iter(order.as_object().unwrap().keys()), lines])
-    }
-}
-
-struct Play {
-    world: World,
-    /// The cluster of the edge, if that is not the home.
-    linked: Option<Core>,
-    edge: Edge,
-    began_ms: u64,
-}
-
-impl Play {
-    fn new(policy: &str, life: Life) -> Self {
-        let mut core = Core::new(1, bundled());
-        core.step(&CatalogStep::RaiseFormat(Format::newest()));
-        Self::begin(policy, life, core, None)
-    }
-
-    fn with_link(policy: &str, life: Life) -> Self {
-        Self::begin(policy, life, Core::city(1, "berlin", bundled()), Some(Core::city(2, "munich", bundled())))
-    }
-
-    fn begin(policy: &str, life: Life, home: Core, mut linked: Option<Core>) -> Self {
-        let mut world = World::create(home, &[("orders", policy)], &["/report".to_owned()]);
-        world.core.renews = false;
-        if let Some(linked) = &mut linked {
-            world.core.follow(linked);
-            linked.follow(&world.core);
-        }
-        let began_ms = world.core.now_ms;
-        let mut play = Self { world, linked, edge: Edge::new(EDGE, 7, began_ms, bundled()), began_ms };
-        if life == Life::CreatedTwice {
-            play.sync();
-        }
-        play.world.core.write(&at(), Write::Patch(order::first())).unwrap();
-        if life != Life::CreatedTwice {
-            play.sync();
-        }
-        play
-    }
-
-    fn sync(&mut self) {
-        let Some(linked) = &mut self.linked else { return self.edge.settle(&mut self.world.core) };
-        linked.now_ms = self.world.core.now_ms;
-        self.edge.settle(linked);
-        self.world.core.merge_from(linked, &at());
-        linked.merge_from(&self.world.core, &at());
-        self.edge.settle(linked);
-        assert!(linked.listed().is_empty() && self.world.core.listed().is_empty(), "no edit of these must wait");
-    }
-
-    /// Lets a copy of the edge's folder use up the numbers of its next changes.
-    fn fork(&mut self) {
-        let mut copy = self.edge.copy(8);
-        copy.write(&Address { key: "other".parse().unwrap(), ..at() }, Write::Patch(json!({ "remaining": 1 })))
-            .unwrap();
-        copy.settle(&mut self.world.core);
-    }
-
-    /// Makes all writes of the edge. Each edit has the number of the others' edits that are earlier.
-    fn work_offline(&mut self, life: Life, edits: impl Iterator<Item = (Edit, usize)>) {
-        let mut edits = edits.peekable();
-        if let Some((_, earlier)) = edits.peek().filter(|_| life == Life::CreatedTwice) {
-            self.edge.set_clock(self.began_ms + *earlier as u64 * STEP_MS + STEP_MS / 4);
-            self.edge.write(&at(), Write::Put(order::created_at_edge())).unwrap();
-        }
-        edits.enumerate().for_each(|(number, (edit, earlier))| self.write_offline(number, edit, earlier));
-        if life == Life::DeletedAtEdge {
-            self.edge.pass(1);
-            self.edge.write(&at(), Write::Delete).unwrap();
-        }
-    }
-
-    fn end_work_at_core(&mut self, life: Life) {
-        if life == Life::DeletedAtCore {
-            self.world.core.write(&at(), Write::Delete).unwrap();
-        }
-    }
-
-    /// The core accepts the edge's writes, and is replaced by its backup from before them.
-    fn restore(&mut self) {
-        let restored = self.world.core.restored();
-        self.sync();
-        self.world.core = restored;
-    }
-
-    fn write_offline(&mut self, number: usize, edit: Edit, earlier: usize) {
-        self.edge.set_clock(self.began_ms + earlier as u64 * STEP_MS + STEP_MS / 2 + 10 * number as u64);
-        let seen = self.edge.view(&at()).unwrap().0.object().unwrap();
-        if let Some(write) = edit.write(&seen.into(), OWN_NUMBERS + u32::try_from(number).unwrap()) {
-            self.edge.write(&at(), write).unwrap();
-        }
-    }
-
-    fn write_at_core(&mut self, number: usize, edit: Edit) {
-        let core = &mut self.world.core;
-        core.now_ms = self.began_ms + (number as u64 + 1) * STEP_MS;
-        let seen = core.view(&at()).unwrap().0.object().unwrap();
-        if let Some(write) = edit.write(&seen.into(), OTHERS_NUMBERS + u32::try_from(number).unwrap()) {
-            core.write(&at(), write).unwrap();
-        }
-    }
-
-    fn pass_time(&mut self) {
-        self.world.core.now_ms = self.world.core.now_ms.max(self.began_ms) + 10 * STEP_MS;
-        self.edge.set_clock(self.world.core.now_ms);
-    }
-
-    fn begin_epoch(&mut self) {
-        self.world.core.begin_epoch(&at()).unwrap();
-    }
-
-    fn pull(&mut self) {
-        while self.edge.pull(&self.world.core, false, false) {}
-    }
-
-    /// The core says that the epoch has ended, and the edge rebases.
-    fn rebase(&mut self) {
-        self.edge.push(&mut self.world.core, false, false);
-        self.pull();
-    }
-
-    fn refuse(&mut self) {
-        self.world.core.edges = refused();
-        self.edge.settle(&mut self.world.core);
-        self.world.core.edges = Authority::operator();
-    }
-
-    /// Checks that all replicas agree.
-    fn outcome(mut self) -> Outcome {
-        self.pass_time();
-        self.sync();
-        self.world.edges[0].settle(&mut self.world.core);
-        let shown = self.world.core.view(&at());
-        assert_eq!(self.edge.view(&at()), shown);
-        assert_eq!(self.world.edges[0].view(&at()), shown);
-        let Some((order, _)) = shown else { return Outcome { order: Value::Null, conflicts: BTreeMap::new() } };
-        let order = Value::from(order.object().unwrap());
-        let report = json!(self.world.core.conflict_report(&at()));
-        let conflicts = report["conflicts"].as_array().unwrap().iter().map(|conflict| {
-            let candidates = conflict["candidates"].as_array().unwrap().iter();
-            let values = candidates.map(|candidate| candidate["value"].to_string()).collect();
-            (conflict["path"].as_str().unwrap().to_owned(), values)
-        });
-        Outcome { conflicts: conflicts.collect(), order }
-    }
 }
 
 impl Case {
     fn directly(&self) -> Outcome {
         let is_chosen = self.detour.is_chosen();
-        let mut play = Play::new(if is_chosen && self.policy == "json" { "lww" } else { self.policy }, self.life);
+        let policy = if is_chosen && self.setup.policy == "json" { "lww" } else { self.setup.policy };
+        let mut play = Play::new(Setup { policy, ..self.setup });
         let edits = self.own.iter().zip(&self.earlier).map(|(edit, earlier)| {
-            let edit = if self.detour.keeps_confirmations(self.policy) { *edit } else { edit.without_confirmations() };
+            let edit =
+                if self.detour.keeps_confirmations(self.setup.policy) { *edit } else { edit.without_confirmations() };
             (edit, if is_chosen { self.others.len() } else { *earlier })
         });
-        play.work_offline(self.life, edits);
+        play.work_offline(edits);
         self.others.iter().enumerate().for_each(|(number, edit)| play.write_at_core(number, *edit));
-        play.end_work_at_core(self.life);
+        play.end_work_at_core();
         play.outcome()
     }
 
     /// `None` if a write waits, as the inputs predict.
     fn by_detour(&self) -> Option<Outcome> {
         let mut play = match self.detour {
-            Detour::Link { .. } => Play::with_link(self.policy, self.life),
-            _ => Play::new(self.policy, self.life),
+            Detour::Link { .. } => Play::with_link(self.setup),
+            _ => Play::new(self.setup),
         };
         let base = play.world.core.etag(&at());
         if self.detour == Detour::Fork {
             play.fork();
         }
         if !matches!(self.detour, Detour::Base { .. }) {
-            play.work_offline(self.life, self.own.iter().copied().zip(self.earlier.iter().copied()));
+            play.work_offline(self.own.iter().copied().zip(self.earlier.iter().copied()));
         }
         if let Detour::Restore { .. } = self.detour {
             play.restore();
@@ -390,7 +182,7 @@ impl Case {
                 play.write_at_core(number, *edit);
             }
         }
-        play.end_work_at_core(self.life);
+        play.end_work_at_core();
         play.pass_time();
         match self.detour {
             Detour::Restore { .. } => {
@@ -434,16 +226,32 @@ impl Case {
     fn check(&self) {
         let direct = self.directly();
         let Some(detour) = self.by_detour() else { return };
-        match (self.detour.is_chosen(), self.policy) {
+        assert_eq!(detour.hours, direct.hours);
+        match (self.detour.is_chosen(), self.setup.policy) {
             // The person has chosen to delete the order with the others' edits.
-            (true, policy) if self.life == Life::DeletedAtEdge && (policy != STOCK || self.detour.is_retry()) => {
+            (true, policy) if self.setup.life == Life::DeletedAtEdge && (policy != STOCK || self.detour.is_retry()) => {
                 assert_eq!(detour.order, Value::Null)
+            }
+            // The order is as the writer of the delete saw it.
+            (true, _) if self.setup.life == Life::DeletedAtEdge && self.replaces_others() => {}
+            // A link copies no write without an effect, so nothing brings the order back.
+            _ if matches!(self.detour, Detour::Link { .. })
+                && self.only_removes_in_vain()
+                && detour.order.is_null() =>
+            {
+                assert_eq!(self.setup.life, Life::DeletedAtCore)
             }
             _ if detour.order.is_null() || direct.order.is_null() => assert_eq!(detour.order, direct.order),
             // The person has decided against the others' value before the removal.
             (true, _) if self.removes_contested() => {}
             _ if self.removes_contested() || self.others_remove_contested() => {
                 assert_eq!(detour.outline(), direct.outline())
+            }
+            // The replay at the core chooses the winner, and knows neither value's time.
+            (false, STOCK) if !self.setup.has_plugins && self.has_contested() && detour.shown() != direct.shown() => {
+                assert_eq!(detour.outline(), direct.outline());
+                assert_eq!(detour.order["remaining"], direct.order["remaining"]);
+                assert!(!detour.conflicts.is_empty(), "no conflict shows the value that has lost");
             }
             (true, _) | (false, STOCK) => assert_eq!(detour.shown(), direct.shown()),
             (false, policy) if self.copy_meets_replaced_value() => {
@@ -473,20 +281,50 @@ impl Case {
         self.own.iter().chain(&creation).any(|own| is_contested(own) && (has(since, own) || is_removed(own)))
     }
 
-    /// An edge keeps no base of an acknowledged splice or delete. So it cannot merge these into a later epoch.
     fn may_wait_with(&self, reason: &str) -> bool {
+        let lacks_resolver = self.setup.policy == STOCK && !self.setup.has_plugins;
+        self.lacks_base_for(reason)
+            || (lacks_resolver && self.setup.life == Life::DeletedAtCore && !self.others.is_empty())
+    }
+
+    /// An edge keeps no base of an acknowledged splice or delete. So it cannot merge these into a later epoch.
+    fn lacks_base_for(&self, reason: &str) -> bool {
         let types = |edit: &Edit| matches!(edit.action, Action::Type(_));
         let splices = self.own.iter().any(|edit| types(edit) && edit.form == Form::Splice);
-        let has_other_text = self.life == Life::CreatedTwice || self.others.iter().any(types);
+        let has_other_text = self.setup.life == Life::CreatedTwice || self.others.iter().any(types);
         self.detour == Detour::Restore { has_epoch: true }
             && (splices && has_other_text && reason.contains("the text has changed")
-                || self.life == Life::DeletedAtEdge && reason.contains("still to be deleted"))
+                || self.setup.life == Life::DeletedAtEdge && reason.contains("still to be deleted"))
     }
 
     /// The edits that the creation of the order stands for, at the edge and at the core.
     fn creations(&self) -> [Vec<Edit>; 2] {
         let set = |at| Edit { action: Action::Set(at), form: Form::Put };
-        [0..1, 0..2].map(|fields| Vec::from_iter(fields.map(set).filter(|_| self.life == Life::CreatedTwice)))
+        [0..1, 0..2].map(|fields| Vec::from_iter(fields.map(set).filter(|_| self.setup.life == Life::CreatedTwice)))
+    }
+
+    fn has_contested(&self) -> bool {
+        let is_contested = |own: &Edit| self.others.iter().any(|other| other.action == own.action);
+        self.setup.life == Life::CreatedTwice || self.own.iter().any(is_contested)
+    }
+
+    /// Whether the edge's own edits replace or repeat all edits of the others.
+    fn replaces_others(&self) -> bool {
+        let is_replaced = |other: &Edit| {
+            let is_repeated = |own: &Edit| {
+                own.action == other.action && !matches!(own.action, Action::Sell | Action::AddLine | Action::Type(_))
+            };
+            let is_cleared =
+                |own: &Edit| own.action == Action::ClearLines && matches!(other.action, Action::RemoveLine(_));
+            self.own.iter().any(|own| is_repeated(own) || is_cleared(own))
+        };
+        !self.others.is_empty() && self.others.iter().all(is_replaced)
+    }
+
+    /// Whether each edit of the edge removes a value that the others have written, and so changes nothing.
+    fn only_removes_in_vain(&self) -> bool {
+        let [_, at_core] = self.creations();
+        self.own.iter().all(|own| self.others.iter().chain(&at_core).any(|other| own.action.removes(other.action)))
     }
 
     /// Whether the others write a value that the edge writes too, and then remove it.

@@ -3,21 +3,18 @@
 
 mod detours;
 mod links;
+mod pushes;
 mod resolvers;
 
 use std::sync::Arc;
 
 use skerry_channel::authority::Authority;
 use skerry_channel::envelope::Wholeness;
-use skerry_channel::message::{Pull, Pulled, Push, Pushed, Welcome, newest_protocol};
+use skerry_channel::message::{Pull, Pulled, Welcome, newest_protocol};
 use skerry_channel::pull::Cursor;
-use skerry_channel::push::receiver::{Judgement, judge};
 use skerry_channel::rights::Rights;
 use skerry_host::consensus::state_machine::Progress;
-use skerry_host::evaluate::{
-    Context, RenewalRule, Resolvers, WorkingDocument, by_document, check_changes, etag, evaluate_push,
-    evaluate_writes_within, judge_documents_within,
-};
+use skerry_host::evaluate::{Context, RenewalRule, Resolvers, WorkingDocument, etag, evaluate_writes_within};
 use skerry_host::shard::apply::{ShardView, apply};
 use skerry_host::shard::catalog::{Catalog, CatalogStep};
 use skerry_host::shard::intents::Intents;
@@ -34,7 +31,7 @@ use skerry_model::engine::{Author, Write};
 use skerry_model::ids::shard_of;
 use skerry_model::problem::Problem;
 use skerry_model::request::{Address, ETag, WriteRequest};
-use skerry_model::{ClusterId, DocumentKey, Epoch, Incarnation, Nonce, Scn, Timeline, Writer};
+use skerry_model::{ClusterId, Epoch, Incarnation, Nonce, Scn, Timeline, Writer};
 use skerry_store::simulated::Disk;
 use skerry_store::{Batch, Direction, KeyRange, Keyspace, Limit, StateDb};
 
@@ -174,50 +171,6 @@ impl Core {
     #[must_use]
     pub fn scn(&self) -> Scn {
         self.shards.iter().map(|shard| shard.header.scn).max().unwrap_or(Scn::ZERO)
-    }
-
-    /// Judges a batch of an edge's changes.
-    pub fn push(&mut self, push: &Push) -> Pushed {
-        let mut push = push.clone();
-        loop {
-            match self.push_together(&push) {
-                Ok(answer) => return answer,
-                Err(ended) => push.changes.truncate(ended),
-            }
-        }
-    }
-
-    /// Judges a whole batch, or says how many of its changes can be judged.
-    fn push_together(&mut self, push: &Push) -> Result<Pushed, usize> {
-        let completed = |rows: &dyn Keyspace, answer| {
-            read::completed(rows, &push.replica, answer).expect("simulated storage works")
-        };
-        let context = self.context();
-        let shard = &mut self.shards[usize::from(push.shard.get())];
-        let known = read::watermark(&*shard.rows, &push.replica).expect("simulated storage works");
-        let end = match judge(known.as_ref(), push) {
-            Judgement::Take(end) => end,
-            Judgement::Answer(answer) => return Ok(completed(&*shard.rows, answer)),
-        };
-        let (changes, refused) = by_document(check_changes(&context, push).expect("its catalog is never behind"));
-        let load = |((id, key), changes): ((_, DocumentKey), _)| {
-            let (_, collection) = context.catalog.collection_by_id(id).expect("it was just found");
-            let loaded = WorkingDocument::load(&*shard.rows, &context, collection, &key, None);
-            (loaded.expect("simulated storage works").0, changes)
-        };
-        let documents = changes.into_iter().map(load).collect();
-        let judged =
-            judge_documents_within(&*shard.rows, &context, push, &self.edges, documents).expect("the resolver runs");
-        let evaluated = match evaluate_push(&context, known.as_ref(), push, end, vec![refused, judged]) {
-            Err(0) => return Ok(completed(&*shard.rows, Pushed::EpochEnded { published: None })),
-            evaluated => evaluated?,
-        };
-        let effect = evaluated.documents.push.clone().expect("a push moves its watermark");
-        if let Some(runs) = read::taken_before(&*shard.rows, &effect).expect("simulated storage works") {
-            return Ok(effect.fork(runs));
-        }
-        shard.propose(self.now_ms, Effect::Documents(vec![evaluated.documents]));
-        Ok(completed(&*shard.rows, effect.watermark.judged()))
     }
 
     /// The answer to the pull of an edge that takes no cuts.

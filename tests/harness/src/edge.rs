@@ -15,6 +15,7 @@ use skerry_model::env::Clock as _;
 use skerry_model::problem::Problem;
 use skerry_model::request::{Address, ConflictReport, ETag, WriteRequest};
 use skerry_model::testing::{CountingRandom, ManualClock};
+use skerry_model::transaction::{Action, Transaction};
 use skerry_model::{CollectionName, ShardId};
 use skerry_store::simulated::Disk;
 
@@ -153,6 +154,18 @@ impl Edge {
         written.map(drop).map_err(|error| error.refusal().expect("simulated storage works"))
     }
 
+    /// Local writes that count together.
+    ///
+    /// # Errors
+    /// The refusal that the client would get.
+    pub fn transact(&mut self, writes: Vec<(Address, Write)>) -> Result<(), Problem> {
+        self.clock.pass(1);
+        let actions = writes.into_iter().map(|(at, write)| (at, Action::Write(write.into()))).collect::<Vec<_>>();
+        let transacted = self.replica().transact(&Transaction::new(actions).expect("the documents differ"));
+        self.commit();
+        transacted.map(drop).map_err(|error| error.refusal().expect("simulated storage works"))
+    }
+
     /// Makes the edge's clock jump to a time, in milliseconds since 1970.
     pub fn set_clock(&self, now_ms: u64) {
         self.clock.set(now_ms);
@@ -177,10 +190,15 @@ impl Edge {
 
     /// Follows a [restored](Core::restored) core that has none of this edge's changes. The edge will send them again.
     pub fn follow_restore(&mut self, core: &Core) {
-        let restored = Some(Restored { replay: true, confirmed: vec![None], linked: None });
+        self.hear_of_restore(core, true);
+        while self.pull(core, false, false) {}
+    }
+
+    /// Learns of such a restore, and has none of that core's documents yet. Without `replay`, the lost changes are stranded.
+    pub fn hear_of_restore(&mut self, core: &Core, replay: bool) {
+        let restored = Some(Restored { replay, confirmed: vec![None], linked: None });
         let sent_ms = self.clock.counted_ms();
         self.replica().welcomed(Welcome { restored, ..core.welcome() }, sent_ms).expect("simulated storage works");
-        while self.pull(core, false, false) {}
     }
 
     /// Moves to a linked cluster, and copies its documents. All doubtful changes must belong to one document.
@@ -205,9 +223,22 @@ impl Edge {
         for shard in self.replica().ready_shards() {
             self.push_shard(core, shard, lose);
         }
+        self.push_jointly(core);
         if let (true, Some(sent)) = (repeat, self.sent.clone()) {
             let _late_and_unheard = core.push(&sent);
         }
+    }
+
+    /// Returns whether a transaction was ready.
+    fn push_jointly(&mut self, core: &mut Core) -> bool {
+        let bytes = self.push_bytes;
+        let Some(joint) = self.replica().next_joint_push(bytes).expect("the core takes transactions") else {
+            return false;
+        };
+        let answers = vec![(joint.parts[0].shard, Some(core.push_jointly(&joint)))];
+        self.replica().joint_pushed(answers).expect("simulated storage works");
+        self.upkeep();
+        true
     }
 
     fn push_shard(&mut self, core: &mut Core, shard: ShardId, lose: bool) {
@@ -260,7 +291,7 @@ impl Edge {
         self.hello(core);
         let is_settled = |_| {
             self.push(core, false, false);
-            !self.pull(core, false, false) && self.replica().ready_shards().is_empty()
+            !self.pull(core, false, false) && self.replica().ready_shards().is_empty() && !self.push_jointly(core)
         };
         assert!((0..EXCHANGES_MAX).any(is_settled), "the edge and its core still exchange changes");
     }

@@ -51,8 +51,11 @@ impl Replica {
         if !changes.iter().any(|(_, entry)| lacks_base(entry, Loss::Refusal)) {
             return Ok(());
         }
-        let Ok((_, published)) = self.published(place, engine.as_ref()) else { return Ok(()) };
-        self.save_bases(collection, &place.key, published, Loss::Refusal, changes)
+        let Ok((head, published)) = self.published(place, engine.as_ref()) else { return Ok(()) };
+        // A creation would merge into another epoch too, whose content its writer has not seen.
+        let epoch = changes[0].1.change()?.epoch;
+        let document = if head.is_some_and(|head| head.epoch != epoch) { engine.empty() } else { published };
+        self.save_bases(collection, &place.key, document, Loss::Refusal, changes)
     }
 
     pub(super) fn put_changed(&mut self, place: &DocumentId, changes: &[Pending], stored: &[Pending]) {

@@ -11,8 +11,8 @@ use skerry_model::DocumentKey;
 use skerry_model::document::{self, View};
 use skerry_model::engine::json::{spliced, splices_between, texts};
 use skerry_model::engine::rebase::{
-    LateWrite, Mode, Present, Run, as_edit_of_template, edits_missing_value, named_fields, rebase, with_added_fields,
-    with_named_fields,
+    LateWrite, Mode, Present, Run, as_edit_of_template, edits_missing_value, keeps_removed_value, named_fields, rebase,
+    with_added_fields, with_named_fields,
 };
 use skerry_model::engine::{Basis, Delta, Engine, MergeDocument, Write, WriteContext};
 use skerry_model::policy::Chooser;
@@ -119,7 +119,7 @@ impl PresentVersion<'_> {
         let json = document.json().filter(|_| is_edit && self.has_existed);
         let (revived, last) = json.and_then(|json| json.before_deletes(self.decider.chooser(self.key))).unzip();
         let content = object(self.view.as_ref().or(last.as_ref()))?;
-        let intent = self.intent(entry, content.as_ref(), (mode, run), basis)?;
+        let intent = self.intent(entry, content.as_ref(), (mode, run))?;
         let Some((Intent { write, seen }, json)) = intent.zip(document.as_json()) else {
             return self.apply_unmerged(document, entry, mode, context, basis);
         };
@@ -134,21 +134,30 @@ impl PresentVersion<'_> {
             Ok(Reapplied { operation, seen: entry.seen.clone(), delta })
         };
         // The write would bring a part of the stranded change into the document, or be undone when a person applies that change.
-        if let Some((earlier, content)) = self.stranded.zip(content.as_ref()).filter(|_| mode == Mode::Automatic)
+        let stranded = self.stranded.filter(|_| mode == Mode::Automatic);
+        if let Some((earlier, content)) = stranded.zip(content.as_ref())
             && let Some(path) = edits_missing_value(&late, content)
         {
-            let detail = format!("it edits {path}, and {BUILDS_ON}the stranded change {earlier}");
-            return Err(Problem::new(ProblemKind::Refused, detail));
+            return Err(depends_on(earlier, &path));
         }
         // The resolver is missing here, so the core decides. But it would merge a splice as a whole text, with the words of its base.
         if matches!(self.decider, Decider::Missing(_))
-            && revived.is_none()
             && content.as_ref().is_some_and(|content| *content != seen)
             && matches!(write, Write::Put(_) | Write::Patch(_))
         {
-            match json.apply_late(&mode.write_of(&late), &WriteContext { seen: Some(&seen), ..*context }) {
+            if revived.is_some() {
+                let detail = "others have edited and deleted the document, and this edge lacks the resolver that merges the edits: \
+                              apply the change at the core";
+                return Err(Problem::new(ProblemKind::Refused, detail));
+            }
+            // It may be a document resolver, under which no late patch has confirmations.
+            match json.apply_undecided(&Mode::Retry.write_of(&late), &WriteContext { seen: Some(&seen), ..*context }) {
+                Ok(Some((delta, contested))) if mode == Mode::Automatic => {
+                    let listing = WriteContext { time_ms: self.now_ms, ..*context };
+                    return kept(Some(json.list_losers(delta, contested, &listing, basis)?));
+                }
                 Err(_) if mode == Mode::Retry => {}
-                delta => return kept(delta?),
+                made => return kept(made?.map(|(delta, _)| delta)),
             }
         }
         // No value can be later than the write if the document is as its writer saw it.
@@ -166,9 +175,16 @@ impl PresentVersion<'_> {
             text: self.text,
         };
         let rebased = if mode == Mode::Automatic { run.rebase(&late, &present) } else { rebase(&late, &present, mode) };
-        let Some(rebased) = rebased? else { return kept(None) };
         let context = WriteContext { base: revived.as_ref(), seen: content.as_ref(), ..*context };
-        kept(json.apply_rebased(&rebased, &context, basis, self.now_ms)?)
+        let delta = rebased?.map(|rebased| json.apply_rebased(&rebased, &context, basis, self.now_ms)).transpose()?;
+        // The value from before a stranded change looks like an edit of others, and so wins over a removal.
+        if let Some(earlier) = stranded
+            && let Some(merged) = object(json.view(self.decider.chooser(self.key))?.view.as_ref())?
+            && let Some(path) = keeps_removed_value(&late, &merged)
+        {
+            return Err(depends_on(earlier, &path));
+        }
+        kept(delta.flatten())
     }
 
     /// Whether a write may lose against later values. Otherwise it counts as the latest one, so that the core sees all its values.
@@ -194,7 +210,6 @@ impl PresentVersion<'_> {
         entry: &OutboxEntry,
         content: Option<&Fields>,
         (mode, run): (Mode, &Run),
-        basis: Basis<'_>,
     ) -> Answer<Option<Intent>> {
         if self.is_stale(entry) {
             return Ok(None);
@@ -212,7 +227,7 @@ impl PresentVersion<'_> {
                 let patch = document::parse(patch)?;
                 let named = named.object()?;
                 // A document that the core never had gets only the fields of the patch.
-                let whole = whole.filter(|_| content.is_some() || self.has_existed || basis.may_merge_documents());
+                let whole = whole.filter(|_| content.is_some() || self.has_existed);
                 let continued = || run.seen().filter(|seen| named_fields(&patch, seen) == named).cloned();
                 let seen =
                     whole.or_else(continued).or_else(|| Some(with_named_fields(&patch, &named, content?.clone())));
@@ -285,7 +300,8 @@ impl PresentVersion<'_> {
 
 /// Without a base, nobody knows which of two values is the newer one. So such a save may only add fields.
 fn adding(saved: &Write, present: &View) -> Answer<Operation> {
-    let added = with_added_fields(saved, &present.object()?).map_err(|others| {
+    let fields = present.object()?;
+    let added = with_added_fields(saved, &fields).map_err(|others| {
         let detail = format!(
             "the document was outside the selectors of this edge, and has other values at {}: read it, and write the fields that are \
              still wanted",
@@ -293,7 +309,11 @@ fn adding(saved: &Write, present: &View) -> Answer<Operation> {
         );
         Problem::new(ProblemKind::Refused, detail)
     })?;
-    Ok(Operation::Put { document: View::of(&added)?, seen: Some(present.clone()) })
+    Ok(match saved {
+        // As a whole document, it would take the fields of earlier changes along on a further detour.
+        Write::Patch(patch) => Operation::Patch { seen: named_view(patch, Some(&fields))?, patch: json(patch) },
+        _ => Operation::Put { document: View::of(&added)?, seen: Some(present.clone()) },
+    })
 }
 
 /// Applies an operation to the version `context.base`, which readers see as `shown`. `spliced` has the text fields of the
@@ -352,6 +372,10 @@ pub(super) fn apply_operation(
 /// The splices that turn `seen` into `wanted`, if the two differ only in their texts.
 pub(in crate::replica) fn as_splices(seen: &Fields, wanted: &Fields, text: &[String]) -> Option<Value> {
     splices_between(seen, wanted, text).filter(|splices| spliced(splices, text, seen).is_ok_and(|it| it == *wanted))
+}
+
+fn depends_on(earlier: StrandedId, path: &str) -> Problem {
+    Problem::new(ProblemKind::Refused, format!("it edits {path}, and {BUILDS_ON}the stranded change {earlier}"))
 }
 
 fn conflict_changed() -> Problem {

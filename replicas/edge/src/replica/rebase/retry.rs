@@ -5,11 +5,12 @@
 //! [offer](crate::replica::offers) of the work, so that nobody at the core applies that too.
 
 use skerry_channel::refused::with_ticket;
+use skerry_model::ShardId;
 use skerry_model::problem::{ERASED, Problem, ProblemKind};
 use skerry_model::request::Address;
 
 use super::classify::{Evidence, Fate, classify};
-use super::strategy::{ReapplyOn, ReapplyResult};
+use super::strategy::{ReapplyOn, ReapplyResult, left_selection};
 use crate::keys::outbox::{Operation, OutboxEntry, Withdrawal};
 use crate::keys::response::Remembered;
 use crate::keys::stranded::Stranded;
@@ -47,7 +48,10 @@ impl Replica {
             let mut made = Vec::new();
             for (slot, row) in &missing {
                 let place = row.entry.place()?;
-                let entry = replica.prepare_retry(&place, *slot, row);
+                let entry = replica.prepare_retry(&place, *slot, row).and_then(|entry| match entry {
+                    None => replica.check_moot(&place, slot.shard).map(|()| None),
+                    made => Ok(made),
+                });
                 if let Some(mut entry) =
                     entry.map_err(|error| if is_transaction { error.about(&place.key) } else { error })?
                 {
@@ -155,6 +159,21 @@ impl Replica {
             ReapplyResult::Moot => Ok(None),
             ReapplyResult::Stranded(refusal) => Err(cannot_retry(&refusal.detail)),
         }
+    }
+
+    /// A change that has no effect on the view may be dropped only if that view comes from the present core.
+    fn check_moot(&self, place: &DocumentId, shard: ShardId) -> Result<(), RequestError> {
+        if self.is_returning(shard) {
+            return Err(cannot_retry(
+                "the edge is still copying the restored core's documents: retry when it is in sync",
+            ));
+        }
+        // The view consists of later changes alone, whose bases may have the values of this one.
+        let is_shown = self.stored(place)?.shown().is_some_and(|shown| shown.view.is_some());
+        if is_shown && self.is_selected_by_content(place) && self.head(place)?.is_none() {
+            return Err(cannot_retry(&left_selection().detail));
+        }
+        Ok(())
     }
 }
 

@@ -206,6 +206,13 @@ impl Replica {
         if entry.create_only && target.exists && !(entry.covered && mode == Mode::Automatic) {
             return Some(Refusal::already_exists());
         }
+        // The edge does not know any more what the writer of an acknowledged delete saw.
+        let is_blind_delete = is_delete_of_other_epoch(local, target) && entry.replayed && entry.seen.is_none();
+        if is_blind_delete && target.exists && mode == Mode::Automatic {
+            let detail =
+                "the restored core has begun a new history of the document: retry if it is still to be deleted";
+            return Some(refusal(RESTORED, detail));
+        }
         (mode == Mode::Automatic && self.copy_may_have_delivered(local, target.document.as_ref())).then(in_doubt)
     }
 
@@ -335,7 +342,7 @@ impl Replica {
         let (author, time_ms) = (self.author_in(place.collection, incarnation), entry.change()?.time_ms);
         let context = WriteContext { author: &author, time_ms, number: None, base: None, seen: None };
         let mut present = self.present(collection, &place.key, engine.as_ref(), scratch.as_ref());
-        present.has_existed = !entry.recreates;
+        present.has_existed = self.head(place)?.is_some() && !entry.recreates;
         let made = present.apply(scratch.as_mut(), entry, (Mode::Automatic, &mut Run::default()), &context);
         let is_made = made.is_ok_and(|made| made.delta.is_some());
         if is_made {
@@ -354,15 +361,10 @@ fn obstacle_by_content(local: &LocalChange<'_>, target: &RebaseTarget<'_>, mode:
         Operation::Operate { texts: Some(_), .. } => true,
         _ => false,
     };
-    if needs_document && !target.has_head && !target.exists {
-        let detail = "the core does not have the document, and the edit alone would create only a part of it: retry \
-                      when the document is back";
-        return Some(refusal(ProblemKind::DocumentNotFound.name(), detail));
-    }
-    // The edge does not know any more what the writer of an acknowledged delete saw.
-    let is_blind_delete = is_delete_of_other_epoch(local, target) && entry.replayed && entry.seen.is_none();
-    let detail = "the restored core has begun a new history of the document: retry if it is still to be deleted";
-    (is_blind_delete && target.exists && mode == Mode::Automatic).then(|| refusal(RESTORED, detail))
+    let detail = "the core does not have the document, and the edit alone would create only a part of it: retry when \
+                  the document is back";
+    (needs_document && !target.has_head && !target.exists)
+        .then(|| refusal(ProblemKind::DocumentNotFound.name(), detail))
 }
 
 fn is_delete_of_other_epoch(local: &LocalChange<'_>, target: &RebaseTarget<'_>) -> bool {

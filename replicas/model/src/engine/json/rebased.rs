@@ -3,7 +3,7 @@
 use super::JsonDocument;
 use super::provenance::Loser;
 use crate::engine::rebase::{Rebased, add_hidden_candidates};
-use crate::engine::{Basis, Delta, Error, MergeDocument as _, WriteContext};
+use crate::engine::{Basis, Delta, Error, MergeDocument as _, Write, WriteContext};
 use crate::ids::Origin;
 use crate::policy::{Candidate, Chooser};
 
@@ -37,7 +37,9 @@ impl JsonDocument {
             lost.candidates.retain(|candidate| !is_own(candidate) || in_merge.candidates.contains(candidate));
         }
         // A write that has lost everywhere still leaves a change, by which others know that it has arrived.
-        let basis = Basis { is_needed: basis.is_needed || !losers.is_empty(), ..basis.after(late) };
+        // And an edit of an earlier version brings a deleted document back, even if others have written the same.
+        let revives = self.deleted && context.base.is_some() && *write != Write::Delete;
+        let basis = Basis { is_needed: basis.is_needed || !losers.is_empty() || revives, ..basis.after(late) };
         let Some(written) = self.apply_seen(write, context, basis)? else { return Ok(None) };
         let loser = |candidate| Loser { is_own: is_own(&candidate), candidate, lines: None };
         self.list_as(written, losers, &loser, &WriteContext { time_ms: listed_ms, ..*context }, basis).map(Some)

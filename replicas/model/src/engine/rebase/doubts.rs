@@ -25,30 +25,47 @@ fn written(late: &LateWrite<'_>) -> Option<Value> {
     }
 }
 
-/// The JSON Pointer of a value that a write removes or edits inside, and that the `present` document lacks.
+/// The JSON Pointer of a value that a write removes, takes back or edits inside, and that the `present` document lacks.
 #[must_use]
 pub fn edits_missing_value(late: &LateWrite<'_>, present: &Fields) -> Option<String> {
-    fn find(seen: &Value, written: Option<&Value>, present: Option<&Value>) -> Option<Vec<String>> {
-        let within = |step: String, found: Option<Vec<String>>| Some([vec![step], found?].concat());
-        match (seen, written, present) {
-            (_, Some(written), _) if same(seen, written) => None,
-            (_, None, None)
-            | (Value::Object(_), Some(Value::Object(_)), None)
-            | (Value::Array(_), Some(Value::Array(_)), None) => Some(Vec::new()),
-            (Value::Object(seen), Some(Value::Object(written)), Some(Value::Object(present))) => seen
-                .iter()
-                .find_map(|(name, old)| within(name.clone(), find(old, written.get(name), present.get(name)))),
-            (Value::Array(seen), Some(Value::Array(written)), Some(Value::Array(present))) => {
-                let [kept, known] = [written, present].map(|items| {
+    find_changed(late, present, |seen, written, present| match (written, present) {
+        (None, present) => present.is_none_or(|present| !same(seen, present)),
+        (Some(written), Some(present)) => !written.is_object() && same(written, present),
+        (Some(written), None) => (seen.is_object() && written.is_object()) || (seen.is_array() && written.is_array()),
+    })
+}
+
+/// The JSON Pointer of a value that a write removes, and that the `merged` document still has.
+#[must_use]
+pub fn keeps_removed_value(late: &LateWrite<'_>, merged: &Fields) -> Option<String> {
+    find_changed(late, merged, |_, written, merged| written.is_none() && merged.is_some())
+}
+
+/// Judges a value that a write changes, as it is in the base, after the write, and in another document.
+type Judge = fn(&Value, Option<&Value>, Option<&Value>) -> bool;
+
+/// The JSON Pointer of the first changed value that `is_wanted`. Inner values come first.
+fn find_changed(late: &LateWrite<'_>, other: &Fields, is_wanted: Judge) -> Option<String> {
+    fn find(seen: &Value, written: Option<&Value>, other: Option<&Value>, is_wanted: Judge) -> Option<Vec<String>> {
+        let within =
+            |step: String, old, written, other| Some([vec![step], find(old, written, other, is_wanted)?].concat());
+        let inner = match (seen, written, other) {
+            (_, Some(written), _) if same(seen, written) => return None,
+            (Value::Object(seen), Some(Value::Object(written)), Some(Value::Object(other))) => {
+                seen.iter().find_map(|(name, old)| within(name.clone(), old, written.get(name), other.get(name)))
+            }
+            (Value::Array(seen), Some(Value::Array(written)), Some(Value::Array(other))) => {
+                let [kept, known] = [written, other].map(|items| {
                     let indices = new_indices(seen, items);
                     move |at: usize| indices.get(&at).map(|index| &items[*index])
                 });
-                seen.iter().enumerate().find_map(|(at, old)| within(at.to_string(), find(old, kept(at), known(at))))
+                seen.iter().enumerate().find_map(|(at, old)| within(at.to_string(), old, kept(at), known(at)))
             }
             _ => None,
-        }
+        };
+        inner.or_else(|| is_wanted(seen, written, other).then(Vec::new))
     }
-    let path = find(&late.seen.clone().into(), Some(&written(late)?), Some(&present.clone().into()))?;
+    let path = find(&late.seen.clone().into(), Some(&written(late)?), Some(&other.clone().into()), is_wanted)?;
     Some(document::pointer(&path))
 }
 
@@ -156,6 +173,15 @@ mod tests {
         assert_eq!(missing(json!({ "lines": [{ "id": 1 }] })).unwrap(), "/lines/1");
         assert_eq!(missing(json!({ "lines": [{ "id": 1 }, { "id": 2, "ok": true }] })).unwrap(), "/lines/1");
         assert_eq!(missing(json!({ "paid": 2, "lines": [{ "id": 1, "ok": true }, { "id": 2 }, { "id": 3 }] })), None);
+    }
+
+    #[test]
+    fn a_write_depends_on_the_changed_value_that_it_takes_back() {
+        let present = fields(json!({ "paid": 0 }));
+        let missing = |patch| of_patch(json!({ "paid": 1 }), patch, |late| edits_missing_value(late, &present));
+        assert_eq!(missing(json!({ "paid": null })).unwrap(), "/paid");
+        assert_eq!(missing(json!({ "paid": 0 })).unwrap(), "/paid");
+        assert_eq!(missing(json!({ "paid": 2 })), None);
     }
 
     #[test]

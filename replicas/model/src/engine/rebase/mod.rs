@@ -20,7 +20,7 @@ use serde_json::{Map, Value};
 #[doc(hidden)]
 pub use self::creation::{CreationMethod, as_edit_of_template, with_added_fields, without_template};
 #[doc(hidden)]
-pub use self::doubts::edits_missing_value;
+pub use self::doubts::{edits_missing_value, keeps_removed_value};
 #[doc(hidden)]
 pub use self::patch::with_chosen_fields;
 pub use self::patch::{named_fields, restated_patch, with_named_fields, without_equal_lists};
@@ -141,6 +141,22 @@ pub fn rebase(late: &LateWrite<'_>, present: &Present<'_>, mode: Mode) -> Result
         merged = merge(&late, present, present.deleted, mode)?;
     }
     merged.written(&late, present, mode)
+}
+
+impl LateWrite<'_> {
+    /// What [`rebase`] makes of some content without a resolver, if this write is the later one.
+    pub(in crate::engine) fn rebased_on(
+        &self,
+        content: &Fields,
+        engine: &dyn Engine,
+        text: &[String],
+    ) -> Result<Fields, Error> {
+        let present =
+            Present { content: Some(content), deleted: None, history: None, engine, chooser: Chooser::Lww, text };
+        let Some(Rebased { write, .. }) = rebase(self, &present, Mode::Automatic)? else { return Ok(content.clone()) };
+        let rebased = LateWrite { write: &write, seen: content, ..*self };
+        decided(&rebased.forced_on(content, engine)?).map(Option::unwrap_or_default)
+    }
 }
 
 impl Mode {

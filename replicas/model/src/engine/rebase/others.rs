@@ -77,7 +77,8 @@ impl<'a> Replaced<'a> {
         let writer = late.writer.name();
         let mut all = times.replaced_by(writer.clone()).filter(|_| writer != Origin::core()).peekable();
         let mut replaced = Self::default();
-        if all.peek().is_none() {
+        // A delete takes back no earlier write if it loses.
+        if all.peek().is_none() || *late.write == Write::Delete {
             return Ok(replaced);
         }
         let seen = Value::Object(late.seen.clone());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use automerge::transaction::{Transactable, Transaction};
 use automerge::{ActorId, AutomergeError, ChangeHash, ObjId};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::annotation::{Annotation, Difference, FieldBase, WriteKind};
 use super::three_way::{are_aligned, before_decision, differing, into_fields, lookup, same, set, share_path};
@@ -19,10 +19,10 @@ use crate::engine::json::repair::{Fix, Repaired};
 use crate::engine::json::sites::Walked;
 use crate::engine::json::write::{Action, Draft, Guide, PathWrite, Task, WriteMode};
 use crate::engine::json::{JsonDocument, JsonEngine, local};
-use crate::engine::rebase::{self, LateWrite};
+use crate::engine::rebase::LateWrite;
 use crate::engine::{Basis, Delta, Error, Write, WriteContext};
 use crate::ids::PluginDigest;
-use crate::policy::{Chooser, Resolver};
+use crate::policy::{Chooser, Conflict, Resolver};
 
 /// What a change contains besides the operations of its [`Task`].
 #[derive(Default)]
@@ -286,40 +286,52 @@ impl JsonDocument {
     /// # Errors
     /// The same as [`LateWrite::merged_with`]; the document is unchanged.
     pub fn apply_late(&mut self, write: &Write, context: &WriteContext<'_>) -> Result<Option<Delta>, Error> {
+        Ok(self.apply_undecided(write, context)?.map(|(delta, _)| delta))
+    }
+
+    /// Like [`Self::apply_late`]. Also returns the values of others that the write contests, for [`Self::list_losers`]. The replay does not
+    /// know their times, and finds no conflict in a history without branches.
+    #[doc(hidden)]
+    pub fn apply_undecided(
+        &mut self,
+        write: &Write,
+        context: &WriteContext<'_>,
+    ) -> Result<Option<(Delta, Vec<Conflict>)>, Error> {
         let seen = context.seen.ok_or(Error::UnknownBase)?;
         let late = LateWrite { write, seen, writer: &context.author.origin, time_ms: context.time_ms };
         let engine = JsonEngine { empty: self.unwritten()? };
         let rules = Basis::without_resolver(true).into();
         let walked = self.walk(None, rules)?;
         let content = walked.settle(&|_| None);
-        let merged_with = |present: &Map<String, Value>| {
-            rebase::decided(&late.merged_with(present, &engine, Chooser::Lww)?).map(Option::unwrap_or_default)
-        };
-        let (wanted, merged) = (merged_with(seen)?, merged_with(&content)?);
+        let text = Vec::from_iter(self.settings.text.iter().cloned());
+        let wanted = late.rebased_on(seen, &engine, &text)?;
+        let merged = late.rebased_on(&content, &engine, &text)?;
         let edit = Edit { content: content.clone().into(), seen: seen.clone().into(), wanted: wanted.into() };
         let written = Value::Object(merged.clone());
-        let rewrites =
-            late.concurrent_with(&content, &engine)?.conflicts()?.conflicts.into_iter().filter_map(|conflict| {
-                let value = written.pointer(&conflict.path)?.clone();
-                Some(Rewrite {
-                    paths: [Vec::new(), document::steps(&conflict.path)],
-                    value,
-                    late_base: Some(conflict.ancestor),
-                })
+        let mut contested = late.concurrent_with(&content, &engine)?.conflicts()?.conflicts;
+        let mut rewrites = Vec::new();
+        contested.retain_mut(|Conflict { path, ancestor, candidates }| {
+            let Some(value) = written.pointer(path).cloned() else { return false };
+            candidates.retain(|candidate| candidate.value != value);
+            rewrites.push(Rewrite {
+                paths: [Vec::new(), document::steps(path)],
+                value,
+                late_base: Some(ancestor.clone()),
             });
+            !candidates.is_empty() && !self.settings.text.contains(path)
+        });
         let annotation =
             Annotation { fields: edit.contested(&walked, None, None).0, ..edit.annotation(WriteKind::Late, true) };
         let is_needed = !same(Some(&edit.seen), Some(&edit.wanted));
         let reads_tree = self.actors.keys().any(|actor| ActorKind::of(actor).reads_tree());
         let kind = if reads_tree { ActorKind::Put } else { ActorKind::Legacy };
-        let extras =
-            Extras { kind, rewrites: rewrites.collect(), annotation: Some(annotation), is_needed, ..Extras::default() };
+        let extras = Extras { kind, rewrites, annotation: Some(annotation), is_needed, ..Extras::default() };
         let settings = self.settings.clone();
         let task = Task::replacing(&content, &merged, &settings.text);
         let changes = self.write_repaired(None, context, rules, ActorKind::Put, |document, Repaired { guide, .. }| {
             document.commit_with(&task, &Extras { guide, ..extras }, local::valid(&merged)?, None, context)
         });
-        Ok(changes?.map(Changes::encode))
+        Ok(changes?.map(|changes| (changes.encode(), contested)))
     }
 
     /// Whether writes were concurrent lately, so that the next one will probably be replayed too.

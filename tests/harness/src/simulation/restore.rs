@@ -240,7 +240,9 @@ impl World {
         };
         let moment = match named {
             Some(name) => Moment::Point(name.clone()),
-            None if restored.is_earlier => Moment::Scn(Scn::from_bits(random.random_range(first..=last))),
+            None if restored.is_earlier => {
+                Moment::Scn(covered(&all, Scn::from_bits(random.random_range(first..=last))))
+            }
             None => Moment::End,
         };
         let (archive, to) = Archive::at(all, &moment).map_err(|error| error.to_string())?;
@@ -313,6 +315,12 @@ impl World {
         }
         Err(format!("no copy was recovered: {wrong}"))
     }
+}
+
+/// The SCN itself, or the start of the next timeline if it lies between two of them.
+fn covered(all: &[Archive], scn: Scn) -> Scn {
+    let spans = all.iter().filter_map(|archive| Some((archive.bases().first()?.scn, archive.last()?)));
+    spans.filter(|(_, last)| scn <= *last).map(|(first, _)| first.max(scn)).min().unwrap_or(scn)
 }
 
 /// Restores a moment of an archive to an empty disk.

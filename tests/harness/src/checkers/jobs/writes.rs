@@ -134,6 +134,16 @@ impl JobLedger {
         marks.iter().any(|mark| self.writes[*mark as usize].is_blind)
     }
 
+    /// Notes that a form with the writes `seen` is saved after its job has left the device. If the device has created that job, and no core
+    /// has accepted it, the save is a further creation. It competes with all values of the job at the core.
+    pub(crate) fn note_stale_save(&mut self, mark: Mark, seen: &[Mark]) {
+        let is_unsent_creation = |write: &WriteEntry| write.is_blind && !write.has_arrived;
+        if seen.iter().any(|mark| is_unsent_creation(&self.writes[*mark as usize])) {
+            let intent = &mut self.write(mark).intent;
+            intent.changed.append(&mut intent.repeated);
+        }
+    }
+
     /// Whether a core has lost data since the write began.
     pub(crate) fn has_met_loss(&self, mark: Mark) -> bool {
         self.writes[mark as usize].losses < self.losses

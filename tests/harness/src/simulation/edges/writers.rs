@@ -359,7 +359,9 @@ async fn carry_out(
         tokio::time::sleep(pause).await;
     }
     let base = based.and(read).map(|read| read.stamp.etag);
-    replica.write(at.clone(), WriteRequest { write, base, conditions }).await.ok()?;
+    let request = WriteRequest { write, base, conditions };
+    tracing::debug!(?by, %at, ?request, "a writer writes");
+    replica.write(at.clone(), request).await.ok()?;
     let stored = StoredWrite { by, document: super::name(&at), added: added? };
     all.lock().push(stored.clone());
     Some(stored)

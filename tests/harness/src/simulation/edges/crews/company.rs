@@ -71,6 +71,8 @@ pub(in crate::simulation) struct Books {
     pub(super) teams: BTreeMap<String, &'static str>,
     /// For each device, the first write after it has caught up with the last loss or its last move. [`Mark::MAX`] until then.
     pub(super) caught_up: BTreeMap<String, Mark>,
+    /// The devices that have said hello since then. Only a hello makes a device follow a restored core.
+    pub(super) greeted: BTreeSet<String>,
     /// How many pulls of each device have offered a comparison since its last hello.
     pub(super) comparisons: BTreeMap<Origin, u32>,
     /// How many pulls of each device in a row have asked for whole documents.

@@ -153,6 +153,7 @@ impl Crew {
         let Some(mut device) = self.devices.pop() else { return false };
         device.point_at(to.urls.to_vec());
         self.company.books().caught_up.insert(device.replica.to_string(), Mark::MAX);
+        self.company.books().greeted.remove(device.replica.as_str());
         to.devices.push(device);
         true
     }

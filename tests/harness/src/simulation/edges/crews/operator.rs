@@ -237,9 +237,13 @@ impl Desk {
         let Some(journal) = std::fs::read_dir(folder.path()).into_iter().flatten().flatten().next() else { return };
         let pause = Duration::from_millis(self.random().random_range(0..300));
         sleep(pause).await;
+        // A cluster of the previous format cannot undelete, and a creation needs the version before the delete.
+        let cluster = self.client(OPERATOR).cluster().await;
+        let can_undelete = cluster.is_ok_and(|cluster| cluster.format != Format::SELECTORS.to_string());
         let undone = undo::undo(client, &journal.path(), false, Output::traced()).await;
         tracing::info!(key, user, ?deleted, ?undone, "a bulk delete was undone");
-        if deleted.is_ok() && user == FOREMAN && matches!(undone, Err(transfer::Error::LeftOut { .. })) {
+        if can_undelete && deleted.is_ok() && user == FOREMAN && matches!(undone, Err(transfer::Error::LeftOut { .. }))
+        {
             // If a wider token can undo it, neither a later write nor the history window was the reason.
             if undo::undo(&self.client(CLEANER), &journal.path(), false, Output::traced()).await.is_ok() {
                 self.company.findings.fail(format!("only a wider token can undo the delete of job {key}"));

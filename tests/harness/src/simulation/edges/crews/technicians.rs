@@ -211,6 +211,7 @@ impl Visit {
         }
         let Edit { mark, write } = self.company.save_form(key, &fields_of_form(content), false, &mut self.random);
         let Write::Patch(form) = write else { unreachable!("a patch was asked for") };
+        self.company.books().ledger.note_stale_save(mark, &marks_in(content.to_string().as_bytes()));
         self.write(key, Edit { mark, write: Write::Put(object(form)) }, None).await
     }
 

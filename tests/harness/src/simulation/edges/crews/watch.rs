@@ -266,6 +266,7 @@ impl World {
             let books = &mut *company.books();
             books.is_losing = false;
             books.caught_up = books.teams.keys().map(|device| (device.clone(), Mark::MAX)).collect();
+            books.greeted.clear();
         }
         let nodes = Vec::from_iter(self.nodes());
         let jobs = Vec::from_iter(company.keys().iter().map(|key| address(JOBS, key)));

@@ -14,8 +14,8 @@ use skerry_model::{Origin, cbor};
 
 use super::company::{Company, JOBS, address, json_in, principal_of};
 use super::watch::last_content;
+use crate::checkers::jobs::SECRET;
 use crate::checkers::jobs::rights::Technician;
-use crate::checkers::jobs::{Mark, SECRET};
 
 /// A device offers one comparison after a hello, but the line repeats and delays frames.
 const COMPARISONS_MAX: u32 = 16;
@@ -45,14 +45,17 @@ pub(super) async fn answer(
     let sender = if matches!(call.base(), Some(Request::Hello(_))) { believed } else { real };
     let puller = if let Some(Request::Pull(pull)) = call.base() { Some(pull.replica.clone()) } else { None };
     // A pull that began before a move or a loss brings no news of it.
-    let was_behind = puller.as_ref().is_some_and(|it| company.books().caught_up.get(it.as_str()) == Some(&Mark::MAX));
+    let has_greeted = puller.as_ref().is_some_and(|device| company.books().greeted.contains(device.as_str()));
+    if let Some(Request::Hello(hello)) = call.base() {
+        company.books().greeted.insert(hello.replica.to_string());
+    }
     // A simulated node reads and answers without a pause, unless it stores a fold.
     let (answer, _) = tokio::task::unconstrained(services.sync.reply(Box::new(call), &sender)).await?.into_whole();
     if memmem::find(&cbor::encode(&answer), SECRET.as_bytes()).is_some() {
         company.findings.fail(format!("{technician:?} has heard of a secret job"));
     }
     if let (Answer::Pulled(pulled), Some(device)) = (&answer.message, puller) {
-        if was_behind {
+        if has_greeted {
             note_pull(&device, &company);
         }
         let documents = || pulled.batches.iter().flat_map(|batch| &batch.documents);

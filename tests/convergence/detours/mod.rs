@@ -292,8 +292,10 @@ impl Case {
         let types = |edit: &Edit| matches!(edit.action, Action::Type(_));
         let splices = self.own.iter().any(|edit| types(edit) && edit.form == Form::Splice);
         let has_other_text = self.setup.life == Life::CreatedTwice || self.others.iter().any(types);
+        let follows_splice =
+            reason.contains("the text has changed") || reason.contains("deletes what the stranded change");
         self.detour == Detour::Restore { has_epoch: true }
-            && (splices && has_other_text && reason.contains("the text has changed")
+            && (splices && has_other_text && follows_splice
                 || self.setup.life == Life::DeletedAtEdge && reason.contains("still to be deleted"))
     }
 

@@ -11,7 +11,7 @@ use skerry_model::DocumentKey;
 use skerry_model::document::{self, View};
 use skerry_model::engine::json::{spliced, splices_between, texts};
 use skerry_model::engine::rebase::{
-    LateWrite, Mode, Present, Run, as_edit_of_template, edits_missing_value, keeps_removed_value, named_fields, rebase,
+    LateWrite, Mode, Present, Run, as_edit_of_template, changes_in_vain, edits_missing_value, named_fields, rebase,
     with_added_fields, with_named_fields,
 };
 use skerry_model::engine::{Basis, Delta, Engine, MergeDocument, Write, WriteContext};
@@ -140,6 +140,16 @@ impl PresentVersion<'_> {
         {
             return Err(depends_on(earlier, &path));
         }
+        // The value from before a stranded change looks like an edit of others. It wins over a removal, or equals a correction.
+        let checked = |document: &dyn MergeDocument, delta| {
+            if let Some((earlier, content)) = stranded.zip(content.as_ref())
+                && let Some(merged) = object(document.view(self.decider.chooser(self.key))?.view.as_ref())?
+                && let Some(path) = changes_in_vain(&late, content, &merged)
+            {
+                return Err(depends_on(earlier, &path));
+            }
+            kept(delta)
+        };
         // The resolver is missing here, so the core decides. But it would merge a splice as a whole text, with the words of its base.
         if matches!(self.decider, Decider::Missing(_))
             && content.as_ref().is_some_and(|content| *content != seen)
@@ -154,10 +164,11 @@ impl PresentVersion<'_> {
             match json.apply_undecided(&Mode::Retry.write_of(&late), &WriteContext { seen: Some(&seen), ..*context }) {
                 Ok(Some((delta, contested))) if mode == Mode::Automatic => {
                     let listing = WriteContext { time_ms: self.now_ms, ..*context };
-                    return kept(Some(json.list_losers(delta, contested, &listing, basis)?));
+                    let listed = json.list_losers(delta, contested, &listing, basis)?;
+                    return checked(json, Some(listed));
                 }
                 Err(_) if mode == Mode::Retry => {}
-                made => return kept(made?.map(|(delta, _)| delta)),
+                made => return checked(json, made?.map(|(delta, _)| delta)),
             }
         }
         // No value can be later than the write if the document is as its writer saw it.
@@ -177,14 +188,7 @@ impl PresentVersion<'_> {
         let rebased = if mode == Mode::Automatic { run.rebase(&late, &present) } else { rebase(&late, &present, mode) };
         let context = WriteContext { base: revived.as_ref(), seen: content.as_ref(), ..*context };
         let delta = rebased?.map(|rebased| json.apply_rebased(&rebased, &context, basis, self.now_ms)).transpose()?;
-        // The value from before a stranded change looks like an edit of others, and so wins over a removal.
-        if let Some(earlier) = stranded
-            && let Some(merged) = object(json.view(self.decider.chooser(self.key))?.view.as_ref())?
-            && let Some(path) = keeps_removed_value(&late, &merged)
-        {
-            return Err(depends_on(earlier, &path));
-        }
-        kept(delta.flatten())
+        checked(json, delta.flatten())
     }
 
     /// Whether a write may lose against later values. Otherwise it counts as the latest one, so that the core sees all its values.

@@ -1,7 +1,7 @@
 //! Finds the merges by content that would drop, double or tear a record without notice. The history would tell which item or object a
 //! write means, but the content does not. Such a write waits for a person.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -25,48 +25,60 @@ fn written(late: &LateWrite<'_>) -> Option<Value> {
     }
 }
 
-/// The JSON Pointer of a value that a write removes, takes back or edits inside, and that the `present` document lacks.
+/// The JSON Pointer of a value that a write removes or edits inside, and that the `present` document lacks.
 #[must_use]
 pub fn edits_missing_value(late: &LateWrite<'_>, present: &Fields) -> Option<String> {
-    find_changed(late, present, |seen, written, present| match (written, present) {
+    let paths = changed_paths(late, present, |seen, written, present| match (written, present) {
         (None, present) => present.is_none_or(|present| !same(seen, present)),
-        (Some(written), Some(present)) => !written.is_object() && same(written, present),
         (Some(written), None) => (seen.is_object() && written.is_object()) || (seen.is_array() && written.is_array()),
-    })
+        (Some(_), Some(_)) => false,
+    });
+    paths.into_iter().next()
 }
 
-/// The JSON Pointer of a value that a write removes, and that the `merged` document still has.
+/// The JSON Pointer of a value that a write changes in vain: the `merged` document has it although the write removes it, or the `present`
+/// one has had the new value already.
 #[must_use]
-pub fn keeps_removed_value(late: &LateWrite<'_>, merged: &Fields) -> Option<String> {
-    find_changed(late, merged, |_, written, merged| written.is_none() && merged.is_some())
+pub fn changes_in_vain(late: &LateWrite<'_>, present: &Fields, merged: &Fields) -> Option<String> {
+    let has_written: Judge = |_, written, other| {
+        written.zip(other).is_some_and(|(written, other)| !written.is_object() && same(written, other))
+    };
+    let before = BTreeSet::from_iter(changed_paths(late, present, has_written));
+    let unchanged = changed_paths(late, merged, has_written).into_iter().filter(|path| before.contains(path));
+    let kept = changed_paths(late, merged, |_, written, merged| written.is_none() && merged.is_some());
+    kept.into_iter().chain(unchanged).next()
 }
 
 /// Judges a value that a write changes, as it is in the base, after the write, and in another document.
 type Judge = fn(&Value, Option<&Value>, Option<&Value>) -> bool;
 
-/// The JSON Pointer of the first changed value that `is_wanted`. Inner values come first.
-fn find_changed(late: &LateWrite<'_>, other: &Fields, is_wanted: Judge) -> Option<String> {
-    fn find(seen: &Value, written: Option<&Value>, other: Option<&Value>, is_wanted: Judge) -> Option<Vec<String>> {
-        let within =
-            |step: String, old, written, other| Some([vec![step], find(old, written, other, is_wanted)?].concat());
-        let inner = match (seen, written, other) {
-            (_, Some(written), _) if same(seen, written) => return None,
-            (Value::Object(seen), Some(Value::Object(written)), Some(Value::Object(other))) => {
-                seen.iter().find_map(|(name, old)| within(name.clone(), old, written.get(name), other.get(name)))
-            }
+/// The JSON Pointers of the changed values that are wanted. Inner values come first.
+fn changed_paths(late: &LateWrite<'_>, other: &Fields, is_wanted: Judge) -> Vec<String> {
+    fn find(seen: &Value, written: Option<&Value>, other: Option<&Value>, is_wanted: Judge) -> Vec<Vec<String>> {
+        let within = |step: String, old, written, other| {
+            find(old, written, other, is_wanted).into_iter().map(move |path| [vec![step.clone()], path].concat())
+        };
+        let mut paths = match (seen, written, other) {
+            (_, Some(written), _) if same(seen, written) => return Vec::new(),
+            (Value::Object(seen), Some(Value::Object(written)), Some(Value::Object(other))) => seen
+                .iter()
+                .flat_map(|(name, old)| within(name.clone(), old, written.get(name), other.get(name)))
+                .collect(),
             (Value::Array(seen), Some(Value::Array(written)), Some(Value::Array(other))) => {
                 let [kept, known] = [written, other].map(|items| {
                     let indices = new_indices(seen, items);
                     move |at: usize| indices.get(&at).map(|index| &items[*index])
                 });
-                seen.iter().enumerate().find_map(|(at, old)| within(at.to_string(), old, kept(at), known(at)))
+                seen.iter().enumerate().flat_map(|(at, old)| within(at.to_string(), old, kept(at), known(at))).collect()
             }
-            _ => None,
+            _ => Vec::new(),
         };
-        inner.or_else(|| is_wanted(seen, written, other).then(Vec::new))
+        paths.extend(is_wanted(seen, written, other).then(Vec::new));
+        paths
     }
-    let path = find(&late.seen.clone().into(), Some(&written(late)?), Some(&other.clone().into()), is_wanted)?;
-    Some(document::pointer(&path))
+    let Some(written) = written(late) else { return Vec::new() };
+    let paths = find(&late.seen.clone().into(), Some(&written), Some(&other.clone().into()), is_wanted);
+    paths.iter().map(|path| document::pointer(path)).collect()
 }
 
 /// A direct sync would bring a removed object back whole. But the base of a patch may supply no content.
@@ -176,12 +188,16 @@ mod tests {
     }
 
     #[test]
-    fn a_write_depends_on_the_changed_value_that_it_takes_back() {
+    fn a_write_is_in_vain_unless_the_merge_changes_its_value() {
         let present = fields(json!({ "paid": 0 }));
-        let missing = |patch| of_patch(json!({ "paid": 1 }), patch, |late| edits_missing_value(late, &present));
-        assert_eq!(missing(json!({ "paid": null })).unwrap(), "/paid");
-        assert_eq!(missing(json!({ "paid": 0 })).unwrap(), "/paid");
-        assert_eq!(missing(json!({ "paid": 2 })), None);
+        let in_vain = |written: Value, merged: u32| {
+            let merged = fields(json!({ "paid": merged }));
+            of_patch(json!({ "paid": 1 }), json!({ "paid": written }), |late| changes_in_vain(late, &present, &merged))
+        };
+        assert_eq!(in_vain(Value::Null, 0).unwrap(), "/paid");
+        assert_eq!(in_vain(json!(0), 0).unwrap(), "/paid");
+        assert_eq!(in_vain(json!(0), 5), None, "a resolver has added up both");
+        assert_eq!(in_vain(json!(2), 2), None);
     }
 
     #[test]

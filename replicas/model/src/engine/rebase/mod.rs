@@ -20,7 +20,7 @@ use serde_json::{Map, Value};
 #[doc(hidden)]
 pub use self::creation::{CreationMethod, as_edit_of_template, with_added_fields, without_template};
 #[doc(hidden)]
-pub use self::doubts::{edits_missing_value, keeps_removed_value};
+pub use self::doubts::{changes_in_vain, edits_missing_value};
 #[doc(hidden)]
 pub use self::patch::with_chosen_fields;
 pub use self::patch::{named_fields, restated_patch, with_named_fields, without_equal_lists};

@@ -38,7 +38,9 @@ impl Core {
     pub fn push_jointly(&mut self, joint: &JointPush) -> Pushed {
         let mut plan = joint.first_plan();
         loop {
-            let [part] = &joint.prefix(plan.count())[..] else { panic!("the transactions belong to several shards") };
+            let parts = joint.prefix(plan.count());
+            assert_eq!(parts.len(), 1, "the transactions belong to several shards");
+            let part = &parts[0];
             let refusals =
                 if let Plan::Refuse(causes) = &plan { Some(joint.refusals(part.shard, causes)) } else { None };
             let findings = match self.evaluate(part, refusals.as_deref()) {

@@ -73,6 +73,8 @@ pub(crate) struct JobLedger {
     pub(crate) losses: u32,
     /// The shortest time for which a cluster keeps a file that has lost its name.
     pub(crate) unnamed_files_kept: Option<Duration>,
+    /// The shortest time for which a cluster remembers a deleted job.
+    rejoin_window: Option<Duration>,
     /// The shortest time for which a cluster keeps old versions.
     history: Option<Duration>,
     /// Indexed by their marks.
@@ -115,10 +117,11 @@ pub(crate) enum Erasure {
 }
 
 impl JobLedger {
-    pub(crate) fn add_cluster(&mut self, is_linked: bool, history: Duration, unnamed_files_kept: Duration) {
+    pub(crate) fn add_cluster(&mut self, is_linked: bool, history: Duration, rejoin_window: Duration) {
+        self.rejoin_window = self.rejoin_window.into_iter().chain([rejoin_window]).min();
         self.history = self.history.into_iter().chain([history]).min();
         self.is_linked = is_linked;
-        self.unnamed_files_kept = self.unnamed_files_kept.into_iter().chain([unnamed_files_kept]).min();
+        self.unnamed_files_kept = self.unnamed_files_kept.into_iter().chain([history + rejoin_window]).min();
     }
 
     pub(crate) fn job(&mut self, key: &str) -> &mut JobEntry {

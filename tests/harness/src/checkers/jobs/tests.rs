@@ -173,6 +173,20 @@ fn writes_against_rights_and_rule_are_found() {
 }
 
 #[test]
+fn the_key_of_a_deleted_job_is_free_only_after_the_rejoin_window() {
+    let created_at = |now_ms| {
+        let mut story = Story::new();
+        story.ledger.add_cluster(false, Duration::ZERO, Duration::from_secs(8));
+        story.next(Writer::Office, Value::Null).unwrap();
+        let created = version(Writer::Technician("cy".to_owned()), json!({ "to": "cy" }));
+        story.ledger.judge(JOB, &mut story.history, JobVersion { now_ms, ..created });
+        story.ledger.findings.check()
+    };
+    finds(created_at(7_999), "the job of another");
+    created_at(8_000).unwrap();
+}
+
+#[test]
 fn an_early_expiry_is_found() {
     let mut story = Story::new();
     story.next(Writer::Office, json!({ ENDS: "1970-01-01T00:00:05Z" })).unwrap();

@@ -1,6 +1,7 @@
 //! Judges each version of a job as a cluster makes it. So a finding names the version and the writer that have caused it.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -57,6 +58,8 @@ pub(crate) struct JobVersion {
 pub(crate) struct JobHistory {
     newest: Value,
     last_content: Value,
+    /// The true time of its last delete, in milliseconds since 1970.
+    deleted_ms: i64,
     waits: bool,
     /// Whether a conflict waited when a bulk change deleted the job, and nobody has written since.
     waited_at_bulk_delete: bool,
@@ -85,6 +88,8 @@ impl JobLedger {
         history.waits = version.waits;
         if !version.content.is_null() {
             history.last_content = version.content.clone();
+        } else if !history.newest.is_null() {
+            history.deleted_ms = version.now_ms;
         }
         history.newest = version.content;
     }
@@ -123,7 +128,10 @@ impl JobLedger {
         if history.newest == version.content {
             return;
         }
-        if let Some(wrong) = against_rights(name, &history.last_content, &version.content) {
+        let deleted_for = Duration::from_millis(version.now_ms.abs_diff(history.deleted_ms));
+        let is_forgotten = history.newest.is_null() && self.rejoin_window.is_some_and(|window| deleted_for >= window);
+        let last_content = if is_forgotten { &Value::Null } else { &history.last_content };
+        if let Some(wrong) = against_rights(name, last_content, &version.content) {
             self.findings.fail(format!("{name} has {wrong}: {change}"));
         } else if let Some(wrong) = against_rule(&history.newest, &version.content) {
             self.judge_unchecked(version.checks, &format!("{name} has {wrong}: {change}"));

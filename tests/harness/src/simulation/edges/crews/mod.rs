@@ -68,7 +68,7 @@ impl Crew {
         let city = setup.city.as_ref().map(|city| city.number);
         let mut random = StdRng::seed_from_u64(seed);
         let history = setup.retention.history;
-        company.books().ledger.add_cluster(city.is_some(), history, history + setup.retention.rejoin_window);
+        company.books().ledger.add_cluster(city.is_some(), history, setup.retention.rejoin_window);
         let device = |(at, name): (usize, &str)| {
             let name = format!("{name}-{}", city.unwrap_or(0));
             company.books().teams.insert(name.clone(), TEAMS[at]);

@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 use skerry_model::engine::Write;
 
 use super::STOCK;
-use super::play::{EDGE, Outcome, Play, STEP_MS, Setup, at};
+use super::outcome::Outcome;
+use super::play::{EDGE, Play, STEP_MS, Setup, at};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Route {
@@ -137,7 +138,7 @@ fn an_edit_of_a_record_that_has_lost_does_not_reach_the_winner() {
     play.world.core.write(&at(), Write::Patch(json!({ "booking": { "by": "ann" } }))).unwrap();
     let (outcome, _) = play.take(Route::Epoch);
     assert_eq!(outcome.order["booking"], json!({ "by": "ann" }));
-    assert!(outcome.conflicts["/booking"].contains(r#"{"by":"bob","paid":true}"#), "{:?}", outcome.conflicts);
+    assert!(outcome.candidates()["/booking"].contains(r#"{"by":"bob","paid":true}"#), "{:?}", outcome.candidates());
 }
 
 #[test]
@@ -162,7 +163,7 @@ fn an_edit_of_a_removed_item_drops_no_item_in_its_place() {
     let example = example(parts("rope", 1), [json!({ "parts": [] }), parts("lamp", 1)], [parts("rope", 5)]);
     example.waits_by(&[Route::Epoch, Route::Apply]);
     let (retried, _) = example.by(Route::Retry);
-    assert!(retried.conflicts["/parts/0"].iter().any(|item| item.contains("lamp")), "{:?}", retried.conflicts);
+    assert!(retried.candidates()["/parts/0"].iter().any(|item| item.contains("lamp")), "{:?}", retried.candidates());
 }
 
 #[test]

@@ -60,3 +60,36 @@ fn a_splice_stays_in_its_line() {
     let setup = Setup { life: Life::CreatedTwice, ..Setup::of("lww") };
     check(setup, Detour::Restore { has_epoch: true }, &[(Type(0), Form::Splice, 0)], &[Set(0)]);
 }
+
+#[test]
+fn a_linked_edit_that_has_lost_goes_with_the_winner() {
+    for [write, removal] in [[Set(0), Remove(0)], [CountLine(2), RemoveLine(2)]] {
+        check(Setup::of("lww"), Detour::Link { after: 1 }, &[(write, Form::Put, 0)], &[write, removal]);
+    }
+}
+
+#[test]
+fn a_value_that_a_linked_removal_uncovers_yields_to_the_later_writes_of_others() {
+    for [write, removal] in [[Set(0), Remove(0)], [CountLine(2), RemoveLine(2)]] {
+        let own = [(write, Form::Put, 2), (removal, Form::Put, 2)];
+        check(Setup::of("lww"), Detour::Link { after: 1 }, &own, &[write, removal]);
+        check(Setup::of("lww"), Detour::Link { after: 1 }, &own, &[write, write]);
+    }
+    let setup = Setup { life: Life::CreatedTwice, ..Setup::of("lww") };
+    check(setup, Detour::Link { after: 0 }, &[(Remove(0), Form::Put, 0)], &[Remove(0)]);
+}
+
+#[test]
+fn an_edge_without_its_resolver_removes_no_value_of_others() {
+    let setup = Setup { has_plugins: false, ..Setup::of(STOCK) };
+    for [write, removal] in [[Set(0), Remove(0)], [CountLine(2), RemoveLine(2)]] {
+        check(setup, EPOCH, &[(write, Form::Put, 2), (removal, Form::Put, 2)], &[write, Set(1)]);
+    }
+    check(Setup { life: Life::CreatedTwice, ..setup }, EPOCH, &[(Remove(0), Form::Put, 0)], &[]);
+}
+
+#[test]
+fn an_applied_delete_stands_if_the_others_have_left_the_order_as_its_writer_saw_it() {
+    let setup = Setup { life: Life::DeletedAtEdge, ..Setup::of(STOCK) };
+    check(setup, Detour::Apply, &[(RemoveLine(0), Form::Put, 0)], &[CountLine(0), RemoveLine(0)]);
+}

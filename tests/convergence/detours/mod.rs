@@ -9,14 +9,17 @@
 mod examples;
 mod found;
 mod order;
+mod outcome;
 mod play;
+mod predictions;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::Value;
 
-use self::order::{Action, Edit, Form, edit};
-use self::play::{EDGE, Life, OWN_NUMBERS, Outcome, Play, Setup, at};
+use self::order::{Action, Edit, Focus, Form, edit, focus};
+use self::outcome::Outcome;
+use self::play::{EDGE, Life, OWN_NUMBERS, Play, Setup, at};
 
 const STOCK: &str = "plugin:stock";
 const POLICIES: [&str; 3] = ["lww", "json", STOCK];
@@ -84,7 +87,7 @@ struct Case {
     earlier: Vec<usize>,
 }
 
-fn case() -> impl Strategy<Value = Case> {
+fn case(focus: Focus) -> impl Strategy<Value = Case> {
     let detour = prop_oneof![
         4 => (0..=4_usize, any::<bool>()).prop_map(|(after, pulls_first)| Detour::Epoch { after, pulls_first }),
         1 => Just(Detour::TwoEpochs),
@@ -98,10 +101,12 @@ fn case() -> impl Strategy<Value = Case> {
         2 => (0..=4_usize).prop_map(|after| Detour::Link { after }),
         1 => (0..=4_usize).prop_map(|after| Detour::Base { after }),
     ];
-    let own =
-        prop::collection::vec((edit(&[Form::Put, Form::Patch, Form::WholePatch, Form::Splice]), 0..=4_usize), 1..=4);
+    let own = prop::collection::vec(
+        (edit(focus, &[Form::Put, Form::Patch, Form::WholePatch, Form::Splice]), 0..=4_usize),
+        1..=4,
+    );
     // The confirmations of others leave no trace in the content.
-    let others = prop::collection::vec(edit(&[Form::Put, Form::Patch, Form::Splice]), 0..=4);
+    let others = prop::collection::vec(edit(focus, &[Form::Put, Form::Patch, Form::Splice]), 0..=4);
     let life = prop_oneof![
         5 => Just(Life::Shared),
         1 => Just(Life::CreatedTwice),
@@ -224,41 +229,31 @@ impl Case {
     }
 
     fn check(&self) {
-        let direct = self.directly();
-        let Some(detour) = self.by_detour() else { return };
+        let mut direct = self.directly();
+        let Some(mut detour) = self.by_detour() else { return };
         assert_eq!(detour.hours, direct.hours);
+        if self.expects_no_order() {
+            return assert_eq!(detour.order, Value::Null);
+        }
+        if detour.order.is_null() || direct.order.is_null() {
+            let may_stay_deleted = detour.order.is_null() && self.may_stay_deleted();
+            return assert!(may_stay_deleted || detour.order == direct.order, "{}\n{}", detour.order, direct.order);
+        }
+        self.leave_out_removed(&mut detour, &mut direct);
         match (self.detour.is_chosen(), self.setup.policy) {
-            // The person has chosen to delete the order with the others' edits.
-            (true, policy) if self.setup.life == Life::DeletedAtEdge && (policy != STOCK || self.detour.is_retry()) => {
-                assert_eq!(detour.order, Value::Null)
-            }
-            // The order is as the writer of the delete saw it.
-            (true, _) if self.setup.life == Life::DeletedAtEdge && self.replaces_others() => {}
-            // A link copies no write without an effect, so nothing brings the order back.
-            _ if matches!(self.detour, Detour::Link { .. })
-                && self.only_removes_in_vain()
-                && detour.order.is_null() =>
-            {
-                assert_eq!(self.setup.life, Life::DeletedAtCore)
-            }
-            _ if detour.order.is_null() || direct.order.is_null() => assert_eq!(detour.order, direct.order),
-            // The person has decided against the others' value before the removal.
-            (true, _) if self.removes_contested() => {}
-            _ if self.removes_contested() || self.others_remove_contested() => {
-                assert_eq!(detour.outline(), direct.outline())
-            }
             // The replay at the core chooses the winner, and knows neither value's time.
             (false, STOCK) if !self.setup.has_plugins && self.has_contested() && detour.shown() != direct.shown() => {
                 assert_eq!(detour.outline(), direct.outline());
                 assert_eq!(detour.order["remaining"], direct.order["remaining"]);
-                assert!(!detour.conflicts.is_empty(), "no conflict shows the value that has lost");
+                assert!(detour.has_conflicts, "no conflict shows the value that has lost");
             }
             (true, _) | (false, STOCK) => assert_eq!(detour.shown(), direct.shown()),
             (false, policy) if self.copy_meets_replaced_value() => {
                 assert!(policy == "json" || detour.shown() == direct.shown(), "{}\n{}", detour.shown(), direct.shown());
                 assert_eq!(detour.outline(), direct.outline());
-                for (path, values) in &direct.conflicts {
-                    assert!(values.is_subset(&detour.conflicts[path]), "{path}: {:?}", detour.conflicts);
+                let listed = detour.candidates();
+                for (path, values) in direct.candidates() {
+                    assert!(values.is_subset(&listed[&path]), "{path}: {listed:?}");
                 }
             }
             // The ids of operations choose the winner, and an epoch loses them.
@@ -269,85 +264,25 @@ impl Case {
         }
     }
 
-    /// A linked cluster's write is copied to the start of the epoch. A value that it contests there stays a candidate, even if others have
-    /// replaced that value since.
-    fn copy_meets_replaced_value(&self) -> bool {
-        let Detour::Link { after } = self.detour else { return false };
-        let (before, since) = self.others.split_at(after.min(self.others.len()));
-        let has = |edits: &[Edit], own: &Edit| edits.iter().any(|other| other.action == own.action);
-        let is_removed = |own: &Edit| since.iter().any(|other| other.action.removes(own.action));
-        let [creation, at_core] = self.creations();
-        let is_contested = |own: &Edit| has(before, own) || has(&at_core, own);
-        self.own.iter().chain(&creation).any(|own| is_contested(own) && (has(since, own) || is_removed(own)))
-    }
-
-    fn may_wait_with(&self, reason: &str) -> bool {
-        let lacks_resolver = self.setup.policy == STOCK && !self.setup.has_plugins;
-        self.lacks_base_for(reason)
-            || (lacks_resolver && self.setup.life == Life::DeletedAtCore && !self.others.is_empty())
-    }
-
-    /// An edge keeps no base of an acknowledged splice or delete. So it cannot merge these into a later epoch.
-    fn lacks_base_for(&self, reason: &str) -> bool {
-        let types = |edit: &Edit| matches!(edit.action, Action::Type(_));
-        let splices = self.own.iter().any(|edit| types(edit) && edit.form == Form::Splice);
-        let has_other_text = self.setup.life == Life::CreatedTwice || self.others.iter().any(types);
-        let follows_splice =
-            reason.contains("the text has changed") || reason.contains("deletes what the stranded change");
-        self.detour == Detour::Restore { has_epoch: true }
-            && (splices && has_other_text && follows_splice
-                || self.setup.life == Life::DeletedAtEdge && reason.contains("still to be deleted"))
-    }
-
-    /// The edits that the creation of the order stands for, at the edge and at the core.
-    fn creations(&self) -> [Vec<Edit>; 2] {
-        let set = |at| Edit { action: Action::Set(at), form: Form::Put };
-        [0..1, 0..2].map(|fields| Vec::from_iter(fields.map(set).filter(|_| self.setup.life == Life::CreatedTwice)))
-    }
-
-    fn has_contested(&self) -> bool {
-        let is_contested = |own: &Edit| self.others.iter().any(|other| other.action == own.action);
-        self.setup.life == Life::CreatedTwice || self.own.iter().any(is_contested)
-    }
-
-    /// Whether the edge's own edits replace or repeat all edits of the others.
-    fn replaces_others(&self) -> bool {
-        let is_replaced = |other: &Edit| {
-            let is_repeated = |own: &Edit| {
-                own.action == other.action && !matches!(own.action, Action::Sell | Action::AddLine | Action::Type(_))
-            };
-            let is_cleared =
-                |own: &Edit| own.action == Action::ClearLines && matches!(other.action, Action::RemoveLine(_));
-            self.own.iter().any(|own| is_repeated(own) || is_cleared(own))
-        };
-        !self.others.is_empty() && self.others.iter().all(is_replaced)
-    }
-
-    /// Whether each edit of the edge removes a value that the others have written, and so changes nothing.
-    fn only_removes_in_vain(&self) -> bool {
-        let [_, at_core] = self.creations();
-        self.own.iter().all(|own| self.others.iter().chain(&at_core).any(|other| own.action.removes(other.action)))
-    }
-
-    /// Whether the others write a value that the edge writes too, and then remove it.
-    fn others_remove_contested(&self) -> bool {
-        let is_removed =
-            |at: usize, edit: &Edit| self.others[at..].iter().any(|later| later.action.removes(edit.action));
-        let is_contested = |edit: &Edit| self.own.iter().any(|own| own.action == edit.action);
-        self.others.iter().enumerate().any(|(at, edit)| is_contested(edit) && is_removed(at, edit))
-    }
-
-    /// Whether both sides write one value, and the edge then removes it.
-    fn removes_contested(&self) -> bool {
-        let [creation, at_core] = self.creations();
-        let is_contested = |at: usize, removal: &Edit| {
-            let is_written = |other: &Edit| {
-                let writes_too = |own: &Edit| own.action == other.action || own.form == Form::WholePatch;
-                removal.action.removes(other.action) && self.own[..at].iter().chain(&creation).any(writes_too)
-            };
-            self.others.iter().chain(&at_core).any(is_written)
-        };
-        self.own.iter().enumerate().any(|(at, removal)| is_contested(at, removal))
+    /// Compares the values that both sides write and one side removes, as far as the content can tell. Then leaves them out.
+    fn leave_out_removed(&self, detour: &mut Outcome, direct: &mut Outcome) {
+        let by_edge = self.contested_and_removed();
+        let mut unknown = self.overruled_and_removed();
+        // The person has decided against the others' value before the removal.
+        unknown.extend(by_edge.iter().filter(|_| self.detour.is_chosen()));
+        detour.leave_out(&unknown);
+        direct.leave_out(&unknown);
+        assert_eq!(detour.outline(), direct.outline());
+        // The content has no trace of the count that a line had at its removal.
+        let removed = [by_edge, self.contested_and_removed_by_others()].concat();
+        let (lines, fields): (Vec<_>, Vec<_>) = removed.into_iter().partition(|it| matches!(it, Action::CountLine(_)));
+        detour.leave_out(&lines);
+        direct.leave_out(&lines);
+        if self.setup.policy == "lww" {
+            assert_eq!(detour.shown(), direct.shown());
+        }
+        detour.leave_out(&fields);
+        direct.leave_out(&fields);
     }
 }
 
@@ -365,7 +300,7 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn a_detour_has_the_effect_of_a_direct_sync(case in case()) {
+    fn a_detour_has_the_effect_of_a_direct_sync(case in focus().prop_flat_map(case)) {
         case.check();
     }
 }

@@ -1,4 +1,4 @@
-//! The order that both sides edit, and their edits. Each edit writes a value of its own, so no value is changed back.
+//! The order that both sides edit, and their edits. Each edit writes a value of its own.
 
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
@@ -47,6 +47,16 @@ impl Action {
     }
 }
 
+/// The order without the field or the line that an action writes.
+pub(super) fn without(mut order: Value, action: Action) -> Value {
+    match action {
+        Action::Set(at) => drop(order.as_object_mut().unwrap().remove(FIELDS[at])),
+        Action::CountLine(id) => order["lines"].as_array_mut().unwrap().retain(|line| line["id"] != id),
+        _ => unreachable!("no action removes {action:?}"),
+    }
+    order
+}
+
 /// How an application sends an edit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
@@ -65,8 +75,25 @@ pub(super) struct Edit {
     pub(super) form: Form,
 }
 
-pub(super) fn edit(forms: &'static [Form]) -> impl Strategy<Value = Edit> {
-    let action = prop_oneof![
+/// The values that the edits of a case are about.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Focus {
+    All,
+    /// Both sides write and remove one field or one line, again and again.
+    Field(usize),
+    Line(u32),
+}
+
+pub(super) fn focus() -> impl Strategy<Value = Focus> {
+    prop_oneof![
+        4 => Just(Focus::All),
+        1 => (0..FIELDS.len()).prop_map(Focus::Field),
+        1 => (0..LINES).prop_map(Focus::Line),
+    ]
+}
+
+pub(super) fn edit(focus: Focus, forms: &'static [Form]) -> impl Strategy<Value = Edit> {
+    let any = prop_oneof![
         4 => (0..FIELDS.len()).prop_map(Action::Set),
         1 => (0..FIELDS.len()).prop_map(Action::Remove),
         2 => (0..SLOTS.len()).prop_map(Action::SetInSlot),
@@ -77,6 +104,13 @@ pub(super) fn edit(forms: &'static [Form]) -> impl Strategy<Value = Edit> {
         1 => Just(Action::ClearLines),
         3 => (0..3_usize).prop_map(Action::Type),
     ];
+    let action = match focus {
+        Focus::All => any.boxed(),
+        Focus::Field(at) => prop_oneof![3 => Just(Action::Set(at)), 2 => Just(Action::Remove(at)), 1 => any].boxed(),
+        Focus::Line(id) => {
+            prop_oneof![3 => Just(Action::CountLine(id)), 2 => Just(Action::RemoveLine(id)), 1 => any].boxed()
+        }
+    };
     (action, prop::sample::select(forms)).prop_map(|(action, form)| Edit { action, form })
 }
 

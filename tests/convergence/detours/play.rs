@@ -1,6 +1,5 @@
 //! A core and an edge that edit one order, and the steps of which each route consists.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -15,6 +14,7 @@ use skerry_tests::core::Core;
 use skerry_tests::edge::Edge;
 
 use super::order::{self, Edit};
+use super::outcome::Outcome;
 use crate::world::{WithoutPlugins, World, bundled};
 
 pub(super) const EDGE: &str = "van";
@@ -65,37 +65,6 @@ fn hours() -> Address {
 fn refused() -> Authority {
     let rights = Arc::new(Rights::of(["write:orders:team=nobody".parse().unwrap()].into()).unwrap());
     Authority::Client { signature: Signature::new(EDGE, &rights), scope: Scope::of(&rights) }
-}
-
-/// What a route has led to.
-pub(super) struct Outcome {
-    /// Null if it is deleted.
-    pub(super) order: Value,
-    /// The values of all candidates of each conflict.
-    pub(super) conflicts: BTreeMap<String, BTreeSet<String>>,
-    pub(super) hours: Option<Value>,
-}
-
-impl Outcome {
-    pub(super) fn shown(&self) -> Value {
-        order::sorted(self.order.clone())
-    }
-
-    /// The order, with the candidates in place of each contested value.
-    pub(super) fn with_candidates(&self) -> Value {
-        let mut order = self.order.clone();
-        for (path, candidates) in self.conflicts.iter().filter(|(_, candidates)| candidates.len() > 1) {
-            *order.pointer_mut(path).unwrap() = json!(candidates);
-        }
-        order::sorted(order)
-    }
-
-    /// Which fields and lines exist.
-    pub(super) fn outline(&self) -> Value {
-        let order = self.shown();
-        let lines = Vec::from_iter(order["lines"].as_array().unwrap().iter().map(|line| &line["id"]));
-        json!([Vec::from_iter(order.as_object().unwrap().keys()), lines])
-    }
 }
 
 pub(super) struct Play {
@@ -244,14 +213,9 @@ impl Play {
         let booked = self.world.core.view(&hours());
         assert_eq!(self.edge.view(&hours()), booked);
         let hours = booked.map(|(hours, _)| serde_json::from_slice(hours.bytes()).unwrap());
-        let Some((order, _)) = shown else { return Outcome { order: Value::Null, conflicts: BTreeMap::new(), hours } };
-        let order = Value::from(order.object().unwrap());
-        let report = json!(self.world.core.conflict_report(&at()));
-        let conflicts = report["conflicts"].as_array().unwrap().iter().map(|conflict| {
-            let candidates = conflict["candidates"].as_array().unwrap().iter();
-            let values = candidates.map(|candidate| candidate["value"].to_string()).collect();
-            (conflict["path"].as_str().unwrap().to_owned(), values)
-        });
-        Outcome { conflicts: conflicts.collect(), order, hours }
+        let Some((order, _)) = shown else { return Outcome::new(Value::Null, &[], hours) };
+        let conflicts = self.world.core.conflict_report(&at());
+        let conflicts = json!(conflicts)["conflicts"].take();
+        Outcome::new(order.object().unwrap().into(), conflicts.as_array().unwrap(), hours)
     }
 }

@@ -12,7 +12,7 @@ use skerry_model::document::{self, View};
 use skerry_model::engine::json::{spliced, splices_between, texts};
 use skerry_model::engine::rebase::{
     LateWrite, Mode, Present, Run, as_edit_of_template, changes_in_vain, edits_missing_value, named_fields, rebase,
-    with_added_fields, with_named_fields,
+    uncovered_values, with_added_fields, with_named_fields,
 };
 use skerry_model::engine::{Basis, Delta, Engine, MergeDocument, Write, WriteContext};
 use skerry_model::policy::Chooser;
@@ -150,15 +150,33 @@ impl PresentVersion<'_> {
             }
             kept(delta)
         };
+        let present = Present {
+            content: content.as_ref(),
+            deleted: None,
+            history: None,
+            engine: self.engine,
+            chooser: match write {
+                // A resolver would merge whole texts, and so bring the words of those changes into the document.
+                Write::Operation(_) if self.lacks_base => Chooser::Lww,
+                _ => self.decider.chooser(self.key),
+            },
+            text: self.text,
+        };
         // The resolver is missing here, so the core decides. But it would merge a splice as a whole text, with the words of its base.
         if matches!(self.decider, Decider::Missing(_))
             && content.as_ref().is_some_and(|content| *content != seen)
             && matches!(write, Write::Put(_) | Write::Patch(_))
         {
             if revived.is_some() {
-                let detail = "others have edited and deleted the document, and this edge lacks the resolver that merges the edits: \
-                              apply the change at the core";
-                return Err(Problem::new(ProblemKind::Refused, detail));
+                return Err(needs_resolver("others have edited and deleted the document"));
+            }
+            // The replay would remove the value of the others too.
+            let history = Some(&*json).filter(|_| mode == Mode::Automatic);
+            if let Some((path, _)) = uncovered_values(&late, &Present { history, ..present })?.first() {
+                return Err(needs_resolver(&format!(
+                    "it removes {}, which others have written too",
+                    document::pointer(path)
+                )));
             }
             // It may be a document resolver, under which no late patch has confirmations.
             match json.apply_undecided(&Mode::Retry.write_of(&late), &WriteContext { seen: Some(&seen), ..*context }) {
@@ -173,18 +191,8 @@ impl PresentVersion<'_> {
         }
         // No value can be later than the write if the document is as its writer saw it.
         let is_contested = content.as_ref() != Some(&seen) || json.has_listed_losers() || run.seen().is_some();
-        let present = Present {
-            content: content.as_ref(),
-            deleted: None,
-            history: Some(&*json).filter(|_| mode == Mode::Automatic && is_contested && self.may_lose(&late)),
-            engine: self.engine,
-            chooser: match write {
-                // A resolver would merge whole texts, and so bring the words of those changes into the document.
-                Write::Operation(_) if self.lacks_base => Chooser::Lww,
-                _ => self.decider.chooser(self.key),
-            },
-            text: self.text,
-        };
+        let history = Some(&*json).filter(|_| mode == Mode::Automatic && is_contested && self.may_lose(&late));
+        let present = Present { history, ..present };
         let rebased = if mode == Mode::Automatic { run.rebase(&late, &present) } else { rebase(&late, &present, mode) };
         let context = WriteContext { base: revived.as_ref(), seen: content.as_ref(), ..*context };
         let delta = rebased?.map(|rebased| json.apply_rebased(&rebased, &context, basis, self.now_ms)).transpose()?;
@@ -380,6 +388,12 @@ pub(in crate::replica) fn as_splices(seen: &Fields, wanted: &Fields, text: &[Str
 
 fn depends_on(earlier: StrandedId, path: &str) -> Problem {
     Problem::new(ProblemKind::Refused, format!("it edits {path}, and {BUILDS_ON}the stranded change {earlier}"))
+}
+
+fn needs_resolver(cause: &str) -> Problem {
+    let detail =
+        format!("{cause}, and this edge lacks the resolver that merges the edits: apply the change at the core");
+    Problem::new(ProblemKind::Refused, detail)
 }
 
 fn conflict_changed() -> Problem {

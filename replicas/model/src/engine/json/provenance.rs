@@ -41,6 +41,9 @@ pub(crate) struct Provenance {
     /// Whether the change is an [undelete](super::undelete), which has an effect although it changes no field.
     #[serde(rename = "u", skip_serializing_if = "is_default")]
     pub(crate) undeletes: bool,
+    /// The operations of this writer that only bring back a value of others. A late write had won over that value, and was taken back.
+    #[serde(rename = "b", skip_serializing_if = "is_default")]
+    pub(crate) returns: Vec<OperationId>,
 }
 
 /// The [lives](super::graph::lives) that a change ends, as far as it has seen them.

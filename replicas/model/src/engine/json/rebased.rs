@@ -2,6 +2,8 @@
 
 use super::JsonDocument;
 use super::provenance::Loser;
+use super::repair::listing;
+use super::write::{Action, PathWrite};
 use crate::engine::rebase::{Rebased, add_hidden_candidates};
 use crate::engine::{Basis, Delta, Error, MergeDocument as _, Write, WriteContext};
 use crate::ids::Origin;
@@ -42,6 +44,8 @@ impl JsonDocument {
         let basis = Basis { is_needed: basis.is_needed || !losers.is_empty() || revives, ..basis.after(late) };
         let Some(written) = self.apply_seen(write, context, basis)? else { return Ok(None) };
         let loser = |candidate| Loser { is_own: is_own(&candidate), candidate, lines: None };
-        self.list_as(written, losers, &loser, &WriteContext { time_ms: listed_ms, ..*context }, basis).map(Some)
+        let mut writes = listing(losers, &loser);
+        writes.extend(late.returned.iter().map(|path| PathWrite { path: path.clone(), action: Action::MarkReturn }));
+        self.add_listing(written, &writes, &WriteContext { time_ms: listed_ms, ..*context }, basis).map(Some)
     }
 }

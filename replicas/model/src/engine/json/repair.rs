@@ -143,6 +143,15 @@ impl Repair {
     }
 }
 
+/// The writes that list the candidates of these conflicts.
+pub(super) fn listing(losers: Vec<Conflict>, loser: &dyn Fn(Candidate) -> Loser) -> Vec<PathWrite> {
+    let listed = |Conflict { path, candidates, .. }| {
+        let actions = candidates.into_iter().map(|candidate| Action::List(loser(candidate)));
+        actions.map(move |action| PathWrite { path: document::steps(&path), action })
+    };
+    losers.into_iter().flat_map(listed).collect()
+}
+
 /// A document that is ready for a write.
 pub(crate) struct Repaired<'a> {
     /// The heads to write to; `None` for the current ones.
@@ -246,30 +255,26 @@ impl JsonDocument {
         context: &WriteContext<'_>,
         basis: Basis<'_>,
     ) -> Result<Delta, Error> {
-        self.list_as(written, losers, &Loser::whole, context, basis)
+        self.add_listing(written, &listing(losers, &Loser::whole), context, basis)
     }
 
-    pub(super) fn list_as(
+    /// Returns the delta `written` with one more change, which is no edit.
+    pub(super) fn add_listing(
         &mut self,
         written: Delta,
-        losers: Vec<Conflict>,
-        loser: &dyn Fn(Candidate) -> Loser,
+        writes: &[PathWrite],
         context: &WriteContext<'_>,
         basis: Basis<'_>,
     ) -> Result<Delta, Error> {
-        let listed = |Conflict { path, candidates, .. }| {
-            let actions = candidates.into_iter().map(|candidate| Action::List(loser(candidate)));
-            actions.map(move |action| PathWrite { path: document::steps(&path), action })
-        };
-        let (writes, settings): (Vec<_>, _) = (losers.into_iter().flat_map(listed).collect(), self.settings.clone());
         if writes.is_empty() || basis.has_legacy_core {
             return Ok(written);
         }
+        let settings = self.settings.clone();
         let mut changes = Changes::decode(&written)?;
         let listed =
             self.write_repaired(None, context, basis.into(), ActorKind::Put, |document, Repaired { guide, .. }| {
                 let extras = Extras { guide, mark: ChangeMark::Repairs, is_needed: true, ..Extras::default() };
-                document.commit_with(&Task::at_paths(&writes, &settings.text), &extras, 0, None, context)
+                document.commit_with(&Task::at_paths(writes, &settings.text), &extras, 0, None, context)
             });
         changes.add(listed?.unwrap_or_default());
         Ok(changes.encode())

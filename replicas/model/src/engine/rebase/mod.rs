@@ -22,6 +22,8 @@ pub use self::creation::{CreationMethod, as_edit_of_template, with_added_fields,
 #[doc(hidden)]
 pub use self::doubts::{changes_in_vain, edits_missing_value};
 #[doc(hidden)]
+pub use self::others::uncovered_values;
+#[doc(hidden)]
 pub use self::patch::with_chosen_fields;
 pub use self::patch::{named_fields, restated_patch, with_named_fields, without_equal_lists};
 use self::patch::{patch_or_put, without_confirmations, without_unnamed_extras};
@@ -191,9 +193,10 @@ impl Merged {
     }
 
     /// The write that gives the present version this content.
-    fn written(self, late: &LateWrite<'_>, present: &Present<'_>, mode: Mode) -> Result<Option<Rebased>, Error> {
+    fn written(mut self, late: &LateWrite<'_>, present: &Present<'_>, mode: Mode) -> Result<Option<Rebased>, Error> {
         if let Some((merged, content)) = self.content.as_ref().zip(present.content) {
             doubts::check_ids(late, content, merged, mode).map_err(|reason| mode.refusal(&reason))?;
+            self.late.returned = others::returned(late, present, merged)?;
         }
         let merges_documents = matches!(present.chooser, Chooser::Document(..));
         let write = match (self.content, present.content, late.write) {

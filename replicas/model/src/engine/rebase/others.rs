@@ -58,6 +58,37 @@ pub(super) fn merge_in_time(
     Ok((viewed, merged))
 }
 
+/// The paths and the values of others that a write uncovers in the present document: an earlier late write of its writer has won over them,
+/// and this one removes the winner.
+///
+/// # Errors
+/// The errors of a write and of a view.
+pub fn uncovered_values(late: &LateWrite<'_>, present: &Present<'_>) -> Result<Vec<(Vec<String>, Value)>, Error> {
+    let history = present.history.filter(|history| history.has_listed_losers());
+    let Some((history, content)) = history.zip(present.content) else { return Ok(Vec::new()) };
+    let times = history.last_writes(present.chooser);
+    let Replaced { removed, .. } = Replaced::by(late, present.engine, &content.clone().into(), &times)?;
+    Ok(removed.into_iter().map(|(path, candidate)| (path.to_vec(), candidate.value.clone())).collect())
+}
+
+/// The paths of the [uncovered values](uncovered_values) that the `merged` document shows.
+pub(super) fn returned(
+    late: &LateWrite<'_>,
+    present: &Present<'_>,
+    merged: &Fields,
+) -> Result<Vec<Vec<String>>, Error> {
+    let uncovered = uncovered_values(late, present)?;
+    if uncovered.is_empty() {
+        return Ok(Vec::new());
+    }
+    let content = Value::from(present.content.cloned());
+    let merged = Value::Object(merged.clone());
+    let shown = |(path, value): (Vec<String>, Value)| {
+        follow(&content, &merged, &path).filter(|path| lookup(&merged, path) == Some(&value))
+    };
+    Ok(uncovered.into_iter().filter_map(shown).collect())
+}
+
 /// The conflicts about the equal items that both sides of a temporary document have created.
 pub(super) fn twin_conflicts(both: &dyn MergeDocument, chooser: Chooser<'_>) -> Result<Vec<Conflict>, Error> {
     both.json().map_or(Ok(Vec::new()), |both| both.twin_conflicts(&[], chooser))

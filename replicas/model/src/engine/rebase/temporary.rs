@@ -32,6 +32,8 @@ pub struct LateMerge {
     /// The resolver, if it has decided, and those on whose decisions the write was built.
     pub(in crate::engine) deciders: Deciders,
     pub(in crate::engine) questions: Vec<OpenQuestion>,
+    /// The paths of the values of others that return, because the write takes back an earlier one that had won over them.
+    pub(in crate::engine) returned: Vec<Vec<String>>,
 }
 
 /// A write of others in the temporary document.
@@ -195,7 +197,12 @@ impl Branch {
             open.retain(|open| questions.iter().all(|question| question.conflict.path != open.conflict.path));
             return Ok((
                 document.view(chooser)?,
-                LateMerge { losers: losers(open), deciders: chooser.version().into(), questions },
+                LateMerge {
+                    losers: losers(open),
+                    deciders: chooser.version().into(),
+                    questions,
+                    ..LateMerge::default()
+                },
             ));
         }
         let chooser = if matches!(chooser, Chooser::Json) { Chooser::Lww } else { chooser };
@@ -209,7 +216,7 @@ impl Branch {
                 let resolver = chooser.version().filter(|_| conflicts.iter().any(|open| open.by_plugin));
                 return Ok((
                     document.view(chooser)?,
-                    LateMerge { losers: losers(conflicts), deciders: resolver.into(), questions: Vec::new() },
+                    LateMerge { losers: losers(conflicts), deciders: resolver.into(), ..LateMerge::default() },
                 ));
             }
         };

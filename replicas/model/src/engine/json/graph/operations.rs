@@ -70,6 +70,7 @@ impl Graph {
             container.into_iter().for_each(|container| indexer.add(at, Site { change, container }));
         }
         indexer.add_losers();
+        indexer.add_returns();
         let written = indexer.written;
         self.link_registers(&written);
     }
@@ -413,6 +414,17 @@ impl Indexer<'_> {
         };
         (names_copy || self.seen_values(indexed).len() > 1)
             && kept().is_some_and(|kept| kept.site.change != self.change)
+    }
+
+    fn add_returns(&mut self) {
+        for operation in &self.provenance.returns {
+            let writer = |change: usize| self.graph.changes[change].actor.to_bytes().get(..16);
+            let is_own_write =
+                |known: &Operation| !known.is_restated && writer(known.site.change) == writer(self.change);
+            if let Some(Operation { site, register, .. }) = self.known(&operation.get()).filter(is_own_write) {
+                self.graph.registers[register].details_mut().returns.push((self.change, site.change));
+            }
+        }
     }
 
     fn add_losers(&mut self) {

@@ -43,6 +43,8 @@ pub(crate) struct Details {
     /// A change of a client, and the write that it has deleted in favour of another value without making an edit.
     pub(crate) hidden: Vec<(usize, usize)>,
     pub(crate) losers: Vec<(Site, Loser)>,
+    /// A change, and the write that it names in [`Provenance::returns`](crate::engine::json::provenance::Provenance::returns).
+    pub(crate) returns: Vec<(usize, usize)>,
 }
 
 static NO_DETAILS: Details = Details {
@@ -53,6 +55,7 @@ static NO_DETAILS: Details = Details {
     increments: Vec::new(),
     hidden: Vec::new(),
     losers: Vec::new(),
+    returns: Vec::new(),
 };
 
 /// A change, and the container in which it has done something.

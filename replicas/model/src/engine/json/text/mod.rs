@@ -159,15 +159,22 @@ pub(super) fn without_other_lines([before, after]: &[String; 2], present: &str) 
 
 /// Merges as Automerge would: all insertions stay, and all removals count.
 pub(super) fn merge_characters(base: &str, earlier: &str, later: &str) -> String {
-    merge_edits(base, [earlier, later], false)
+    merge_edits(base, [earlier, later], Insertions::Anywhere)
 }
 
 /// Like [`merge_characters`]. But the edits of `earlier` are only a guess, so a word of `later` is never put inside one of its words.
 pub(super) fn merge_between_words(base: &str, earlier: &str, later: &str) -> String {
-    merge_edits(base, [earlier, later], true)
+    merge_edits(base, [earlier, later], Insertions::BetweenWords)
 }
 
-fn merge_edits(base: &str, sides: [&str; 2], keeps_words: bool) -> String {
+/// Where a word may go that one side has inserted into a passage which the other side has replaced.
+#[derive(Clone, Copy)]
+enum Insertions {
+    Anywhere,
+    BetweenWords,
+}
+
+fn merge_edits(base: &str, sides: [&str; 2], insertions: Insertions) -> String {
     let base = Vec::from_iter(base.chars());
     let sides = sides.map(|text| Vec::from_iter(text.chars()));
     let mut all = Vec::new();
@@ -182,9 +189,11 @@ fn merge_edits(base: &str, sides: [&str; 2], keeps_words: bool) -> String {
         let is_word_in_removal =
             old.is_empty() && old.start < done && new.last().is_some_and(|last| last.is_whitespace());
         let would_split = is_word_in_removal && base.get(done).is_some_and(|next| !next.is_whitespace());
-        let at = match keeps_words && would_split {
-            true => text.iter().rposition(|letter: &char| letter.is_whitespace()).map_or(0, |space| space + 1),
-            false => text.len(),
+        let at = match insertions {
+            Insertions::BetweenWords if would_split => {
+                text.iter().rposition(|letter: &char| letter.is_whitespace()).map_or(0, |space| space + 1)
+            }
+            Insertions::BetweenWords | Insertions::Anywhere => text.len(),
         };
         text.splice(at..at, new.iter().copied());
         done = done.max(old.end);

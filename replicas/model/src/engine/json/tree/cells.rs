@@ -67,6 +67,17 @@ impl<'a> Merger<'a> {
         Ok(Some(Cell { register, within: within.clone(), entries, winner, absorbed, is_hiding, losers }))
     }
 
+    /// The earlier writes whose scalar a write only brings back. Empty for an ordinary write.
+    pub(super) fn originals(&self, register: usize, write: &RegisterWrite) -> Vec<&'a RegisterWrite> {
+        let own = &self.graph.registers[register];
+        let returns = |(by, change): &(usize, usize)| *change == write.link.change && self.counts(*by);
+        if write.value.as_ref().is_none_or(Found::is_object) || !own.details().returns.iter().any(returns) {
+            return Vec::new();
+        }
+        let is_seen = |earlier: &RegisterWrite| self.graph.sees(write.site(), earlier.site(), register);
+        own.writes().filter(|earlier| earlier.value == write.value && is_seen(earlier)).collect()
+    }
+
     /// The present value of a scalar that these writes have made. Increments change a counter without replacing it.
     pub(crate) fn incremented(&self, scalar: &ScalarValue, register: usize, writes: &[Site]) -> ScalarValue {
         let ScalarValue::Counter(start) = scalar else { return scalar.clone() };
@@ -103,6 +114,7 @@ impl<'a> Writes<'_, 'a> {
 
     /// The latest changes that have replaced or removed a value. Whoever replaces a first value replaces its twins too.
     /// Otherwise the same migration at a second edge would bring a default back. But an addition wins over a removal.
+    /// A value that was only brought back is replaced together with its [original](Merger::originals).
     pub(super) fn removers(&self, write: &'a RegisterWrite) -> Vec<usize> {
         let graph = self.merger.graph;
         let sees =
@@ -111,8 +123,15 @@ impl<'a> Writes<'_, 'a> {
             let creations = |write: &RegisterWrite| Some(&graph.containers[write.object?].creations);
             creations(later).zip(creations(earlier)).is_some_and(|(later, earlier)| overlap(later, earlier))
         };
+        let originals = self.merger.originals(self.register, write);
+        let replaces_original = |later: &RegisterWrite| {
+            originals.iter().any(|original| sees(later, original))
+                && !sees(write, later)
+                && self.merger.originals(self.register, later).is_empty()
+        };
         let removes = |later: &&&RegisterWrite| {
             sees(later, write)
+                || replaces_original(later)
                 || (later.initial.is_none()
                     && later.value.is_some()
                     && self.twins(write).any(|twin| sees(later, twin) && !keeps(later, twin)))

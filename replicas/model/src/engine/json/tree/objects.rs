@@ -242,9 +242,13 @@ impl<'a> Merger<'a> {
         let is_edit = |change: usize| removed.edits.contains(&change);
         object.cells().any(|cell| {
             let register = &self.graph.registers[cell.register];
-            let is_written = |change: usize| match register.write(change).link.role {
-                role if role.is_edit() => is_edit(change),
-                _ => register.writes().any(|write| write.value.is_some() && is_edit(write.link.change)),
+            let is_written = |change: usize| {
+                let write = register.write(change);
+                match &self.originals(cell.register, write)[..] {
+                    [] if write.link.role.is_edit() => is_edit(change),
+                    [] => register.writes().any(|write| write.value.is_some() && is_edit(write.link.change)),
+                    originals => originals.iter().any(|original| is_edit(original.link.change)),
+                }
             };
             let is_edited = |content: &Content| match content {
                 Content::Object(creations, inner) => self.has_effect(removed, creations, inner),

@@ -58,6 +58,8 @@ pub(crate) enum Action {
     },
     /// Lists another candidate.
     List(Loser),
+    /// Names the shown value in [`Provenance::returns`].
+    MarkReturn,
 }
 
 impl From<Option<Value>> for Action {
@@ -251,6 +253,11 @@ impl Writer<'_, '_, '_> {
             Action::List(loser) => {
                 let shown = self.draft.shown(&container, property);
                 self.draft.provenance.losers.extend(shown.map(|shown| (OperationId::new(&shown), loser.clone())));
+                Ok(())
+            }
+            Action::MarkReturn => {
+                let shown = self.draft.shown(&container, property);
+                self.draft.provenance.returns.extend(shown.as_ref().and_then(OperationId::new));
                 Ok(())
             }
         }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use skerry_tests::processes::{Cluster, Edge, Process, free_port, http, until};
+use skerry_tests::processes::{Cluster, Edge, Process, free_port, http, http_client, until};
 
 use super::link_claims::revert;
 use super::recover::copy;
@@ -466,6 +466,41 @@ fn s3_server() -> (Process, [String; 5]) {
     (server, environment)
 }
 
+/// Starts a node, and returns its URL.
+fn start_beside_s3(environment: &[String], data: &Path) -> (Process, String) {
+    let url = format!("http://127.0.0.1:{}", free_port());
+    let node = format!("127.0.0.1:{}", free_port());
+    let data = data.display().to_string();
+    let options = ["serve", "--bootstrap", "--data", &data, "--http", &url[7..], "--node-addr", &node];
+    let program = [BINARIES.skerry].into_iter().chain(options).map(str::to_owned);
+    let process = Process::start("env", &environment.iter().cloned().chain(program).collect::<Vec<_>>());
+    until("the node to serve", || {
+        http(&format!("{url}/readyz"), "GET", None).ok().filter(|(status, _)| *status == 204)
+    });
+    (process, url)
+}
+
+#[test]
+#[ignore = "needs moto_server, from PyPI: pip install 'moto[server]'"]
+fn the_status_of_an_erasure_names_a_bucket_whose_versioning_is_off_again() {
+    let (_server, environment) = s3_server();
+    let folder = tempfile::tempdir().unwrap();
+    let (_node, url) = start_beside_s3(&environment, &folder.path().join("core"));
+    let cli = |arguments: &[&str]| skerry_tests::processes::run(BINARIES.skerry, &url, arguments).unwrap();
+    create(&url, "items", "lww");
+    cli(&["attachments", "store", "s3://backups/files"]);
+    cli(&["erase", "items", "lantern", "--yes"]);
+    let names_bucket = || cli(&["erase", "status"]).contains("old versions");
+    assert!(!names_bucket());
+    let settings = environment[4].replace("AWS_ENDPOINT=", "") + "/backups?versioning";
+    for status in ["Enabled", "Suspended"] {
+        let body = format!("<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>");
+        let sent = async { http_client().build().unwrap().put(&settings).body(body).send().await.unwrap().status() };
+        assert!(tokio::runtime::Runtime::new().unwrap().block_on(sent).is_success());
+    }
+    assert!(names_bucket());
+}
+
 #[test]
 #[ignore = "needs moto_server, from PyPI: pip install 'moto[server]'"]
 fn an_archive_in_s3_is_restored() {
@@ -477,18 +512,7 @@ fn an_archive_in_s3_is_restored() {
         let said = if ran.status.success() { ran.stdout } else { ran.stderr };
         String::from_utf8(said).unwrap()
     };
-    let start = |data: &str| {
-        let (http_port, node_port) = (free_port(), free_port());
-        let (url, node) = (format!("http://127.0.0.1:{http_port}"), format!("127.0.0.1:{node_port}"));
-        let data = folder.path().join(data).display().to_string();
-        let options = ["serve", "--bootstrap", "--data", &data, "--http", &url[7..], "--node-addr", &node];
-        let program = [BINARIES.skerry].into_iter().chain(options).map(str::to_owned);
-        let process = Process::start("env", &environment.iter().cloned().chain(program).collect::<Vec<_>>());
-        until("the node to serve", || {
-            http(&format!("{url}/readyz"), "GET", None).ok().filter(|(status, _)| *status == 204)
-        });
-        (process, url)
-    };
+    let start = |data: &str| start_beside_s3(&environment, &folder.path().join(data));
     let (_node, url) = start("core");
     create(&url, "items", "lww");
     assert_eq!(write(&url, "PUT", "items", "lantern", &json!({ "n": 1 })), 201);

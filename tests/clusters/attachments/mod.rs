@@ -174,6 +174,19 @@ fn a_download_leaves_a_private_file_private() {
 }
 
 #[test]
+fn a_download_writes_through_a_symbolic_link() {
+    let (cluster, core) = single_node(&[]);
+    let sample = Sample::new(cluster.folder(), 100);
+    sample.attach(&core, "1");
+    let [target, link] = ["target", "link"].map(|name| cluster.folder().join(name));
+    std::fs::write(&target, "old").unwrap();
+    std::os::unix::fs::symlink(&target, &link).unwrap();
+    cluster.cli(&["attachment", "orders", "1", "/photo", "--out", link.to_str().unwrap()]).unwrap();
+    assert_eq!(std::fs::read(&target).unwrap(), sample.bytes);
+    assert!(link.is_symlink());
+}
+
+#[test]
 fn http_takes_whole_files_and_serves_ranges_as_downloads() {
     let (cluster, core) = single_node(&[]);
     let (edge, sample) = (Edge::start(&cluster, "edge"), Sample::new(cluster.folder(), MIB + 10));

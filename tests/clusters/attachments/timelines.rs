@@ -187,3 +187,35 @@ fn a_restored_cluster_knows_that_its_backup_repeats_an_erasure() {
     let status = cluster.cli(&["erase", "status", "orders", "1"]).unwrap();
     assert!(status.contains("A restore erases whole documents again"), "{status}");
 }
+
+#[test]
+fn a_repeated_erasure_keeps_its_time() {
+    let (mut cluster, core) = single_node(&[]);
+    let (backups, _) = place(&cluster, "backups");
+    let keys = ["1", "2"];
+    keys.iter().for_each(|key| assert_eq!(write(&core, "PUT", "orders", key, &json!({})), 201));
+    cluster.cli(&["backup", "create", "--to", &backups]).unwrap();
+    keys.iter().for_each(|key| drop(cluster.cli(&["erase", "orders", key, "--yes"]).unwrap()));
+    let erased = |cluster: &Cluster| {
+        keys.map(|key| {
+            let status = cluster.cli(&["erase", "status", "orders", key, "--json"]).unwrap();
+            serde_json::from_str::<Value>(&status).unwrap()["erased"][0]["time"].as_i64().unwrap()
+        })
+    };
+    let before = erased(&cluster);
+    revive(&mut cluster, &backups);
+    assert_eq!(erased(&cluster), before);
+}
+
+#[test]
+fn a_restore_tells_where_the_files_are_and_what_is_left_to_do() {
+    let Original { mut cluster, archive, store, .. } = Original::start();
+    destroy(&mut cluster);
+    std::fs::remove_dir_all(cluster.folder().join("outside/files")).unwrap();
+    let data = cluster.data(0).display().to_string();
+    let (is_restored, notes) = said(&cluster.url(0), &["restore", "--from", &archive, "--at", "end", "--data", &data]);
+    assert!(is_restored, "{notes}");
+    for note in [&format!("the store {store} cannot be reached"), "attachments verify", "attachments resume"] {
+        assert!(notes.contains(note), "{notes}");
+    }
+}

@@ -110,7 +110,8 @@ impl Stores for SystemStores {
             "s3" if parsed.has_host() => {
                 let bucket = s3::open(url).map_err(open)?;
                 let root = Path::from_url_path(parsed.path()).map_err(|error| open(error.into()))?;
-                Ok(Store { key: self.key.clone(), medium: Medium::S3, ..Store::new(Arc::new(bucket), root) })
+                let store = Store::new(Arc::new(bucket.objects.clone()), root);
+                Ok(Store { key: self.key.clone(), medium: Medium::S3(Arc::new(bucket)), ..store })
             }
             _ => Err(refused()),
         }
@@ -152,12 +153,12 @@ pub struct Store {
     folder: Option<Arc<PathBuf>>,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 enum Medium {
     /// A request shows no progress, and cannot be aborted.
     Folder,
     /// The HTTP client aborts a request that makes no progress.
-    S3,
+    S3(Arc<s3::Bucket>),
 }
 
 /// An object in a listing.
@@ -221,7 +222,7 @@ impl Store {
     /// Writes, lists and deletes an object, to learn what the store allows.
     pub(super) async fn probe(&self, name: &str) -> Result<Probe, Error> {
         self.put(name, Bytes::from_static(b"A probe, which may be deleted.\n")).await?;
-        let is_versioned = self.has_version(name).await?;
+        let is_versioned = self.keeps_versions(name).await?;
         let deleted = async {
             self.list(name.rsplit_once('/').map_or("", |(folder, _)| folder)).await?;
             self.delete(name).await
@@ -229,8 +230,13 @@ impl Store {
         Ok(Probe { is_versioned, refusal: deleted.await.err().map(|error| error.to_string()) })
     }
 
-    /// Whether an object was written while its bucket kept old versions.
-    pub(super) async fn has_version(&self, name: &str) -> Result<bool, Error> {
+    /// Whether the bucket may have old versions. If it does not tell, the answer comes from the version of this object.
+    pub(super) async fn keeps_versions(&self, name: &str) -> Result<bool, Error> {
+        if let Medium::S3(bucket) = &self.medium
+            && bucket.was_ever_versioned().await
+        {
+            return Ok(true);
+        }
         let head = || {
             let path = self.path(name);
             self.ask(name, 0, async move |objects| objects.head(&path).await)
@@ -395,7 +401,7 @@ impl Store {
             match self.medium {
                 // The task keeps its turn, so a folder whose server is gone blocks only a few threads.
                 Medium::Folder => answer.await?,
-                Medium::S3 => AbortOnDropHandle::new(answer).await?,
+                Medium::S3(_) => AbortOnDropHandle::new(answer).await?,
             }
         };
         self.within(object, bytes, answer).await
@@ -411,7 +417,7 @@ impl Store {
         let object = || if object.is_empty() { "its top folder" } else { object }.to_owned();
         let answer = match self.medium {
             Medium::Folder => timeout(time_for(bytes, STORE_TIMEOUT), work).await,
-            Medium::S3 => Ok(work.await),
+            Medium::S3(_) => Ok(work.await),
         };
         match answer {
             Ok(Ok(done)) => Ok(done),

@@ -133,9 +133,9 @@ impl LifecycleService {
         for page in ids.chunks(ERASED_AT_ONCE) {
             self.node.ensure_leads(shard).await?;
             let replica = Arc::clone(&shard.state);
-            let page = page.to_vec();
-            let effect =
-                self.read_aside(move |service| erasing(&replica, &page, service.node.clock().now_ms())).await?;
+            let now_ms = self.node.clock().now_ms();
+            let page = Vec::from_iter(page.iter().map(|id| (id.clone(), now_ms)));
+            let effect = self.read_aside(move |_| erasing(&replica, page)).await?;
             if let Some(effect) = effect {
                 self.node.propose(shard, effect).await?;
             }

@@ -19,7 +19,7 @@ use crate::shard::catalog::Collection;
 use crate::shard::keys::copies::{Cause, CopyKind, Removal};
 use crate::shard::keys::erasure::{self, Erasure, ErasureScope};
 use crate::shard::keys::{catalog, watermark};
-use crate::shard::read::Error;
+use crate::shard::read::{self, Error};
 use crate::sync::SyncService;
 
 /// The last erasure in question of each shard that has one. Whoever has it, has the earlier ones.
@@ -58,20 +58,22 @@ impl LifecycleService {
         let edges = self.at_edges(&newest, doubt).await?;
         let further_edges = edges.len().saturating_sub(EDGES_LISTED);
         copies.extend(edges.into_iter().take(EDGES_LISTED));
-        let describe = |(Address { collection, key }, it): (Address, Erasure)| ErasedDocument {
-            collection,
-            key,
-            history_only: it.scope == ErasureScope::History,
-            time: i64::try_from(it.version.scn.millis()).unwrap_or(i64::MAX),
-        };
         // An erasure has a row in each collection of its name.
         let mut seen = BTreeSet::new();
         let is_new = |(at, it): &(Address, Erasure)| it.scope == ErasureScope::History || seen.insert(at.clone());
-        Ok(ErasureStatus {
-            erased: all.into_iter().rev().filter(is_new).take(ERASURES_LISTED).map(describe).collect(),
-            copies,
-            further_edges,
-        })
+        let listed = Vec::from_iter(all.into_iter().rev().filter(is_new).take(ERASURES_LISTED));
+        let describe = move |service: &Self| listed.into_iter().map(|(at, it)| service.describe(at, &it)).collect();
+        Ok(ErasureStatus { erased: self.read_aside(describe).await?, copies, further_edges })
+    }
+
+    fn describe(&self, at: Address, erasure: &Erasure) -> Result<ErasedDocument, Error> {
+        let history_only = erasure.scope == ErasureScope::History;
+        let rows = self.node.shard_of(&at.collection, &at.key).state.store();
+        // A restore repeats an erasure under the SCN of the restored moment. Its version has the time of the request.
+        let newest = if history_only { None } else { read::newest(&rows, erasure.collection, &at.key)? };
+        let by_scn = i64::try_from(erasure.version.scn.millis()).unwrap_or(i64::MAX);
+        let time = newest.map_or(by_scn, |(_, newest)| newest.version.time_ms.max(by_scn));
+        Ok(ErasedDocument { collection: at.collection, key: at.key, history_only, time })
     }
 
     /// The copies of one kind that outlast the erasures in the rows or in the store. `asked` is the only document in question.

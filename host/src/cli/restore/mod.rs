@@ -297,6 +297,20 @@ impl Restore {
         };
         let Restoration { recovered: restored, files, .. } =
             self.restore_into((folder, target), FileUse::Keep, client, moment, output).await?;
+        if let Some(url) = &files.replaced_store {
+            output.warn(&plain(&format!(
+                "the store {url} cannot be reached, so the attachments are in the data folder: move them with `skerry attachments \
+                 store URL` before you add nodes"
+            )));
+        }
+        if files.has_store {
+            output.note("after the start, `skerry attachments verify` lists the files whose upload was still pending");
+        }
+        if files.has_store && !self.copy {
+            output.note(
+                "the cluster deletes no earlier attachments until you take them over with `skerry attachments resume`",
+            );
+        }
         let text = |restored: &Recovered| {
             let mut serve = format!("skerry serve --data {} --http {}", folder.display(), self.http);
             if self.node_id != 1 {

@@ -178,7 +178,9 @@ impl ReadAttachment {
         let name = self.name(client, &at).await?;
         let (source, bar) = (client.file(&at, name, self.past.as_of.as_deref()), progress_bar(name.size()));
         if let Some(path) = self.out.as_deref().filter(|path| *path != "-") {
-            return copy(&name, (&source, &LocalFile::target(path, name)), Naming::Later, &|done| {
+            // The finished file is renamed to its path, which would replace a symbolic link.
+            let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+            return copy(&name, (&source, &LocalFile::target(&path, name)), Naming::Later, &|done| {
                 bar.set_position(done)
             })
             .await

@@ -9,7 +9,7 @@
 pub(super) mod objects;
 mod places;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::stream;
@@ -75,9 +75,14 @@ pub(crate) async fn ledger_after(replica: &Arc<ShardState>, after: VersionId) ->
 
 /// The documents to which markers apply, and which a replica has not erased. They may be in deleted collections.
 pub(crate) fn unerased(replica: &ShardState, markers: &[Marker]) -> Result<BTreeSet<DocumentId>, read::Error> {
+    Ok(unerased_with_times(replica, markers)?.into_keys().collect())
+}
+
+/// Like [`unerased`], with the time of each document's first marker, in milliseconds since 1970.
+fn unerased_with_times(replica: &ShardState, markers: &[Marker]) -> Result<BTreeMap<DocumentId, u64>, read::Error> {
     let lives = replica.lives()?;
     let rows = replica.store();
-    let mut documents = BTreeSet::new();
+    let mut documents = BTreeMap::new();
     for Marker { collection, key, scn } in markers {
         for (age, life) in lives.of(collection).iter().rev().filter(|life| life.born <= *scn).enumerate() {
             // The last collection keeps the erasure in the ledger, even if it never had the key.
@@ -87,26 +92,25 @@ pub(crate) fn unerased(replica: &ShardState, markers: &[Marker]) -> Result<BTree
             if !erasure::is_erased(&rows, life.id, key)?
                 && (age == 0 || read::head(&rows, life.id, key)?.is_some() || has_files()?)
             {
-                documents.insert(id);
+                documents.entry(id).or_insert_with(|| scn.millis());
             }
         }
     }
     Ok(documents)
 }
 
-/// The effect that erases documents without their latches. It holds unless one of them or the catalog changes first. `None` if all
-/// are erased.
-pub(crate) fn erasing<'a>(
+/// The effect that erases documents without their latches, each with the time of its erasure in milliseconds since 1970. It holds unless one
+/// of them or the catalog changes first. `None` if all are erased.
+pub(crate) fn erasing(
     replica: &ShardState,
-    ids: impl IntoIterator<Item = &'a DocumentId>,
-    time_ms: u64,
+    ids: impl IntoIterator<Item = (DocumentId, u64)>,
 ) -> Result<Option<Effect>, read::Error> {
     let catalog = replica.catalog().version;
     let rows = replica.store();
     let mut documents = Vec::new();
-    for id in ids {
+    for (id, time_ms) in ids {
         let head = read::head(&rows, id.0, &id.1)?;
-        documents.extend(removal::erase(id.clone(), head.as_ref(), i64::try_from(time_ms).unwrap_or(i64::MAX)));
+        documents.extend(removal::erase(id, head.as_ref(), i64::try_from(time_ms).unwrap_or(i64::MAX)));
     }
     let has_some = !documents.is_empty();
     Ok(has_some.then(|| Effect::Documents(vec![Documents { catalog, documents, push: None, notes: Vec::new() }])))
@@ -123,8 +127,7 @@ pub(super) async fn erase_again(
 }
 
 fn erasing_entry(replica: &ShardState, markers: &[Marker]) -> Result<Option<Entry>, read::Error> {
-    let time_ms = markers.iter().map(|marker| marker.scn.millis()).max().unwrap_or(0);
-    let effect = erasing(replica, &unerased(replica, markers)?, time_ms)?;
+    let effect = erasing(replica, unerased_with_times(replica, markers)?)?;
     let header = replica.store().get(&header::key())?.map(|row| header::decode(&row)).transpose()?;
     let Some((effect, applied)) = effect.zip(header.and_then(|header| header.applied)) else { return Ok(None) };
     let record = Record::new(replica.catalog().format, replica.progress().scn, effect);

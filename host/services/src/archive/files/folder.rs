@@ -224,12 +224,12 @@ impl FileFolder {
         self.checked(self.objects.probe(&format!("probes/{node}")).await)
     }
 
-    /// Whether the bucket keeps deleted objects. This writes nothing, so it misses versioning that began after the last backup.
+    /// Whether the bucket keeps deleted objects. This writes nothing.
     pub(crate) async fn is_versioned(&self) -> Answer<bool> {
         self.checked(match &self.kind {
-            FolderKind::Store(_) => self.objects.has_version(ABOUT).await,
+            FolderKind::Store(_) => self.objects.keeps_versions(ABOUT).await,
             FolderKind::Backups(cluster) => {
-                self.root.has_version(&names::about(*cluster, self.root.is_encrypted())).await
+                self.root.keeps_versions(&names::about(*cluster, self.root.is_encrypted())).await
             }
         })
     }

@@ -53,6 +53,8 @@ pub struct RestoredFiles {
     pub has_store: bool,
     /// The URL of the store from which a backup of format 16 takes its files.
     pub needed_store: Option<String>,
+    /// The URL of the old cluster's shared store, if it is gone, so that the data folder takes its place.
+    pub replaced_store: Option<String>,
     /// Whether the files did not fit, and stay in the backup.
     pub are_borrowed: bool,
     /// One sentence for each of the first files in use that could not be restored.
@@ -108,6 +110,7 @@ impl FileRestore<'_> {
         let is_old = |source: &FileSource| matches!(source, FileSource::Store(store) if store.is_same_folder(&old));
         if self.new_id.is_none() && !old.is_default && !old.is_foreign {
             let Some((_, store)) = reachable.iter().find(|(source, _)| is_old(source)) else {
+                report.replaced_store = Some(old.url.clone());
                 return self.fill(&old, reachable, report, tell).await;
             };
             let others =

@@ -1,11 +1,15 @@
 //! The settings of an S3 bucket, which come from the `AWS_` variables of the environment.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::client::{HttpClient, HttpConnector};
+use object_store::client::{HttpClient, HttpConnector, HttpRequest, HttpRequestBody};
+use object_store::path::Path;
+use object_store::signer::{SignedUrlOptions, Signer as _};
 use object_store::{ClientConfigKey as Key, ClientOptions, Error, Result, RetryConfig};
-use reqwest::{NoProxy, Proxy};
+use parking_lot::Mutex;
+use reqwest::{Method, NoProxy, Proxy};
 use skerry_tls::Trust;
 
 use super::http::Service;
@@ -14,7 +18,29 @@ use crate::proxy::HttpClients;
 
 const OWN_AUTHORITY: &str = "name a file with the trusted authorities in SSL_CERT_FILE";
 
-pub(super) fn open(url: &str) -> Result<AmazonS3> {
+#[derive(Debug)]
+pub(super) struct Bucket {
+    pub(super) objects: AmazonS3,
+    client: HttpClient,
+}
+
+impl Bucket {
+    /// Whether versioning is on or suspended, and so was ever on. `false` if the server or the credentials do not allow the question.
+    pub(super) async fn was_ever_versioned(&self) -> bool {
+        let asked = async {
+            let query = SignedUrlOptions::new().with_query([("versioning", "")]);
+            let url = self.objects.signed_url_opts(Method::GET, &Path::default(), STORE_TIMEOUT, &query).await.ok()?;
+            let mut request = HttpRequest::new(HttpRequestBody::empty());
+            *request.uri_mut() = url.as_str().parse().ok()?;
+            self.client.execute(request).await.ok()?.into_body().bytes().await.ok()
+        };
+        let response = asked.await.unwrap_or_default();
+        let response = String::from_utf8_lossy(&response);
+        ["<Status>Enabled</Status>", "<Status>Suspended</Status>"].iter().any(|status| response.contains(status))
+    }
+}
+
+pub(super) fn open(url: &str) -> Result<Bucket> {
     // The library's own timeouts are too short for a slow line. An endpoint with http:// is the operator's choice.
     let defaults = ClientOptions::new().with_timeout_disabled().with_connect_timeout_disabled().with_allow_http(true);
     let mut bucket = AmazonS3Builder::new().with_client_options(defaults);
@@ -27,7 +53,10 @@ pub(super) fn open(url: &str) -> Result<AmazonS3> {
     }
     let retries =
         RetryConfig { max_retries: S3_QUICK_RETRIES, retry_timeout: S3_QUICK_RETRIES_WITHIN, ..RetryConfig::default() };
-    bucket.with_url(url).with_retry(retries).with_http_connector(Connector).build()
+    let connector = Connector::default();
+    let objects = bucket.with_url(url).with_retry(retries).with_http_connector(connector.clone()).build()?;
+    let client = connector.last.lock().take().expect("the library connects to the bucket last");
+    Ok(Bucket { objects, client })
 }
 
 /// Names the variable that a bucket needs, if this error shows it. The library has the response only as text.
@@ -48,8 +77,11 @@ pub(super) fn is_of_bulk_delete(error: &Error) -> bool {
     error.to_string().contains("?delete ")
 }
 
-#[derive(Debug)]
-struct Connector;
+#[derive(Debug, Clone, Default)]
+struct Connector {
+    /// The library makes no request about a bucket's settings, and does not share its client.
+    last: Arc<Mutex<Option<HttpClient>>>,
+}
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> Result<HttpClient> {
@@ -81,7 +113,8 @@ impl HttpConnector for Connector {
             total.into_iter().fold(builder, reqwest::ClientBuilder::timeout)
         };
         let clients = HttpClients::new(builder, variables.proxy()?).map_err(generic)?;
-        Ok(HttpClient::new(Service { clients, allows_http: variables.is_on(Key::AllowHttp)?, silence }))
+        let client = HttpClient::new(Service { clients, allows_http: variables.is_on(Key::AllowHttp)?, silence });
+        Ok(self.last.lock().insert(client).clone())
     }
 }
 

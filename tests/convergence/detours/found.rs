@@ -93,3 +93,11 @@ fn an_applied_delete_stands_if_the_others_have_left_the_order_as_its_writer_saw_
     let setup = Setup { life: Life::DeletedAtEdge, ..Setup::of(STOCK) };
     check(setup, Detour::Apply, &[(RemoveLine(0), Form::Put, 0)], &[CountLine(0), RemoveLine(0)]);
 }
+
+#[test]
+fn an_applied_delete_yields_to_a_value_that_its_writer_has_only_removed() {
+    let setup = Setup { life: Life::DeletedAtEdge, ..Setup::of(STOCK) };
+    for first in [Remove(0), Set(1)] {
+        check(setup, Detour::Apply, &[(first, Form::WholePatch, 0), (Remove(0), Form::Put, 0)], &[Set(0)]);
+    }
+}

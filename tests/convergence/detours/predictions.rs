@@ -122,9 +122,12 @@ impl Case {
     pub(super) fn contested_and_removed(&self) -> Vec<Action> {
         let [creation, at_core] = self.creations();
         let is_removed = |other: &Action| {
-            let writes_too = |own: &Edit| own.action == *other || own.form == Form::WholePatch;
+            // A whole patch confirms the value only while the edge has it. A person's retry or apply has no confirmations.
+            let mut before_removal = self.own.iter().take_while(|own| !own.action.removes(*other));
+            let confirms = !self.detour.is_chosen() && before_removal.any(|own| own.form == Form::WholePatch);
             let removes = |(at, removal): (usize, &Edit)| {
-                removal.action.removes(*other) && self.own[..at].iter().chain(&creation).any(writes_too)
+                let writes_too = self.own[..at].iter().chain(&creation).any(|own| own.action == *other);
+                removal.action.removes(*other) && (confirms || writes_too)
             };
             self.own.iter().enumerate().any(removes)
         };

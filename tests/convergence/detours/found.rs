@@ -80,6 +80,12 @@ fn a_value_that_a_linked_removal_uncovers_yields_to_the_later_writes_of_others()
 }
 
 #[test]
+fn a_value_that_a_linked_removal_has_uncovered_survives_the_next_one() {
+    let own = [Set(1), Remove(1), Set(1), Remove(1)].map(|action| (action, Form::Put, 1));
+    check(Setup::of("lww"), Detour::Link { after: 1 }, &own, &[Set(1)]);
+}
+
+#[test]
 fn an_edge_without_its_resolver_removes_no_value_of_others() {
     let setup = Setup { has_plugins: false, ..Setup::of(STOCK) };
     for [write, removal] in [[Set(0), Remove(0)], [CountLine(2), RemoveLine(2)]] {

@@ -116,8 +116,7 @@ impl JsonDocument {
         let mut all = Vec::new();
         let mut replaced = Vec::new();
         visit(&tree, &mut Vec::new(), &mut |path, cell| {
-            let entry = &cell.entries[cell.winner];
-            let change = entry.content.text().map_or(entry.author, |text| text.latest.change);
+            let change = cell.shown().text().map_or_else(|| merger.first_author(cell), |text| text.latest.change);
             let mut last = by_change.entry(change).or_insert_with(|| last_write(&merger, change)).clone();
             if let Some(carried) = carried.as_ref().filter(|carried| carried.change == change) {
                 last.time_ms = carried.times.get(&cell.register).copied().unwrap_or(last.time_ms);

@@ -67,6 +67,13 @@ impl<'a> Merger<'a> {
         Ok(Some(Cell { register, within: within.clone(), entries, winner, absorbed, is_hiding, losers }))
     }
 
+    /// The change that has first written the shown value, which a later one may only have brought back.
+    pub(crate) fn first_author(&self, cell: &Cell) -> usize {
+        let entry = &cell.entries[cell.winner];
+        let originals = self.originals(cell.register, self.graph.registers[cell.register].write(entry.change));
+        originals.first().map_or(entry.author, |original| original.link.change)
+    }
+
     /// The earlier writes whose scalar a write only brings back. Empty for an ordinary write.
     pub(super) fn originals(&self, register: usize, write: &RegisterWrite) -> Vec<&'a RegisterWrite> {
         let own = &self.graph.registers[register];

@@ -107,3 +107,9 @@ fn an_applied_delete_yields_to_a_value_that_its_writer_has_only_removed() {
         check(setup, Detour::Apply, &[(first, Form::WholePatch, 0), (Remove(0), Form::Put, 0)], &[Set(0)]);
     }
 }
+
+#[test]
+fn a_count_that_a_linked_removal_uncovers_brings_no_line_back() {
+    let own = [CountLine(0), RemoveLine(0)].map(|action| (action, Form::Put, 1));
+    check(Setup::of("lww"), Detour::Link { after: 1 }, &own, &[CountLine(0), CountLine(0), RemoveLine(0)]);
+}

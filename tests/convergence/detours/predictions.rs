@@ -97,13 +97,16 @@ impl Case {
         own.filter(is_overruled).map(|(own, _)| own.action).collect()
     }
 
-    /// Whether each edit of the edge removes a value that the others have written, and so changes nothing. A removed line
-    /// gets no further count.
+    /// Whether each edit of the edge removes a value that the others have written or removed, and so changes nothing. A removed
+    /// line gets no further count.
     fn only_removes_in_vain(&self) -> bool {
         let [_, at_core] = self.creations();
         let is_in_vain = |(at, own): (usize, &Edit)| {
             let is_count = matches!(own.action, Action::CountLine(_));
-            self.others.iter().chain(&at_core).any(|other| own.action.removes(other.action))
+            let is_removal = matches!(own.action, Action::Remove(_) | Action::RemoveLine(_));
+            let is_in_vain_after =
+                |other: &Edit| own.action.removes(other.action) || (is_removal && own.action == other.action);
+            self.others.iter().chain(&at_core).any(is_in_vain_after)
                 || (is_count && self.own[..at].iter().any(|earlier| earlier.action.removes(own.action)))
         };
         self.own.iter().enumerate().all(is_in_vain)
@@ -122,14 +125,13 @@ impl Case {
     pub(super) fn contested_and_removed(&self) -> Vec<Action> {
         let [creation, at_core] = self.creations();
         let is_removed = |other: &Action| {
+            let is_removal = |own: &Edit| own.action.removes(*other);
+            let Some(first) = self.own.iter().position(is_removal) else { return false };
             // A whole patch confirms the value only while the edge has it. A person's retry or apply has no confirmations.
-            let mut before_removal = self.own.iter().take_while(|own| !own.action.removes(*other));
-            let confirms = !self.detour.is_chosen() && before_removal.any(|own| own.form == Form::WholePatch);
-            let removes = |(at, removal): (usize, &Edit)| {
-                let writes_too = self.own[..at].iter().chain(&creation).any(|own| own.action == *other);
-                removal.action.removes(*other) && (confirms || writes_too)
-            };
-            self.own.iter().enumerate().any(removes)
+            let confirms = !self.detour.is_chosen() && self.own[..first].iter().any(|own| own.form == Form::WholePatch);
+            // A field can be set again, but a removed line gets no further count.
+            let last = self.own.iter().rposition(is_removal).filter(|_| !matches!(other, Action::CountLine(_)));
+            confirms || self.own[..last.unwrap_or(first)].iter().chain(&creation).any(|own| own.action == *other)
         };
         self.others.iter().chain(&at_core).map(|other| other.action).filter(is_removed).collect()
     }

@@ -254,8 +254,9 @@ impl<'a> Merger<'a> {
                 Content::Object(creations, inner) => self.has_effect(removed, creations, inner),
                 Content::Scalar(_) => register.details().increments.iter().any(|(site, _)| is_edit(site.change)),
             };
+            let is_return = |change: usize| !self.originals(cell.register, register.write(change)).is_empty();
             self.has_arrived(removed, cell.register)
-                || cell.absorbed.iter().any(|change| is_edit(*change))
+                || cell.absorbed.iter().any(|change| is_edit(*change) && !is_return(*change))
                 || cell.entries.iter().any(|entry| is_written(entry.change) || is_edited(&entry.content))
         })
     }

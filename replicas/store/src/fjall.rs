@@ -33,6 +33,7 @@ mod raft_log;
 mod repair;
 mod scrub;
 mod state;
+mod stray;
 #[cfg(test)]
 mod tests;
 mod unlinked;

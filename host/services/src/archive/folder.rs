@@ -41,7 +41,9 @@ impl UnfinishedFolder {
                 std::fs::remove_dir_all(data.join(name)).map_err(failed(data))?;
             }
         }
-        let is_data = |entry: std::fs::DirEntry| entry.file_name() != "lost+found" && entry.file_name() != UNFINISHED;
+        let is_data = |entry: std::fs::DirEntry| {
+            !super::store::is_of_the_system(&entry.file_name().to_string_lossy()) && entry.file_name() != UNFINISHED
+        };
         if data.read_dir().is_ok_and(|entries| entries.flatten().any(is_data)) {
             return Err(Error::NotEmpty(data.to_owned()));
         }

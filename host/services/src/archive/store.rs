@@ -354,11 +354,11 @@ impl Store {
         let (mut listing, mut listed) = (self.objects.list(Some(&folder)), Vec::new());
         // A long list comes in pages, each of which may take a while.
         while let Some(meta) = self.within(below, 0, async { listing.next().await.transpose() }).await? {
+            let name = relative(meta.location.as_ref());
             // Some tools that copy a bucket add an empty object for each folder.
-            if meta.location == folder {
-                continue;
+            if meta.location != folder && !name.split('/').any(is_of_the_system) {
+                listed.push(Listed { name, bytes: meta.size.saturating_sub(added) });
             }
-            listed.push(Listed { name: relative(meta.location.as_ref()), bytes: meta.size.saturating_sub(added) });
         }
         listed.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         Ok(listed)
@@ -376,6 +376,7 @@ impl Store {
         let listed = retried(list).await?;
         let mut names: Vec<String> =
             listed.common_prefixes.iter().filter_map(|path| path.filename().map(ToOwned::to_owned)).collect();
+        names.retain(|name| !is_of_the_system(name));
         names.sort_unstable();
         Ok(names)
     }
@@ -472,6 +473,11 @@ async fn delete_batch(objects: Arc<dyn ObjectStore>, paths: Vec<Path>) -> object
         }
     }
     Ok(())
+}
+
+/// Whether an operating system or a file manager leaves this name in any folder.
+pub(super) fn is_of_the_system(name: &str) -> bool {
+    name.starts_with("._") || ["lost+found", ".DS_Store", "desktop.ini", "Thumbs.db", "@eaDir"].contains(&name)
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::stray;
 use crate::journal::{self, MAGIC, Tail};
 use crate::{Error, folder, limits};
 
@@ -33,6 +34,9 @@ pub(super) fn repair(database: &Path, on_damage: OnDamage) -> Result<(), Error> 
     let failed = |source| Error::Repair { path: database.to_owned(), source: Arc::new(source) };
     let _lock = lock(database)?;
     let version = if_found(fs::read(database.join("version"))).map_err(failed)?.unwrap_or_default();
+    if version == MAGIC {
+        stray::set_aside(database).map_err(failed)?;
+    }
     let journals = journals(database).map_err(failed)?;
     let is_own = version.iter().zip(MAGIC).all(|(found, own)| [0, own].contains(found));
     if is_own && is_unused(database, &journals).map_err(failed)? {
@@ -128,7 +132,7 @@ fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
+pub(super) fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
     if_found(fs::read_dir(folder))?.into_iter().flatten().map(|entry| Ok(entry?.path())).collect()
 }
 

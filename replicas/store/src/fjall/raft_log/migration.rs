@@ -52,7 +52,7 @@ fn migrate(old: LogFiles, own: &Path, copy: &Path, memory_bytes: usize) -> io::R
         let name = file?.file_name();
         let (from, to) = (own.join(&name), copy.join(&name));
         if !to.exists() && from.extension().is_none_or(|extension| extension != "jnl") {
-            fs::hard_link(from, to)?;
+            if from.is_dir() { fs::rename(from, to)? } else { fs::hard_link(from, to)? }
         }
     }
     folder::sync(copy)?;

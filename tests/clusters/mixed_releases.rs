@@ -230,3 +230,37 @@ fn no_older_cluster_is_linked_beside_a_retired_one() {
         assert!(refused.contains("cluster bremen could link munich again"), "{refused}");
     }
 }
+
+/// Both releases must store the same entries while they share a log, or their rows would diverge.
+#[test]
+#[ignore = "needs the previous release as SKERRY_PREVIOUS"]
+fn a_search_is_right_while_its_index_waits_for_the_upgrade_and_afterwards() {
+    let mut cluster = Cluster::start(previous(), 3, 1);
+    create(&cluster.url(0), "parts", "lww");
+    until("the index", || cluster.cli(&["index", "create", "parts", "words", "--words", "name"]).ok());
+    let put = |cluster: &Cluster, key: &str, name: &str| {
+        cluster.cli_at(0, &["put", "parts", key, &json!({ "name": name }).to_string()]).unwrap();
+    };
+    let find = |cluster: &Cluster, node: usize, text: &str, mode: &str| {
+        cluster.cli_at(node, &["find", "parts", "--search", text, "--in", "name", mode]).unwrap().trim().to_owned()
+    };
+    put(&cluster, "before", "AB-1234 5.3");
+    restart(&mut cluster, 0, BINARIES);
+    hand_over(&cluster, 0);
+    put(&cluster, "during", "AB-1234 3.5");
+    assert_eq!([find(&cluster, 0, "ab1234", "--count"), find(&cluster, 0, "3.5", "--count")], ["2", "1"]);
+    assert_eq!(find(&cluster, 1, "ab 1234", "--count"), "2");
+    let typed = ["token", "create", "till", "--may", "read:parts:$number(shop)=7"];
+    assert!(cluster.cli_at(0, &typed).unwrap_err().contains("upgraded"));
+    for node in 1..3 {
+        restart(&mut cluster, node, BINARIES);
+    }
+    until_newest_format(&cluster);
+    for node in 0..3 {
+        until("the new index", || {
+            find(&cluster, node, "3", "--explain").lines().next()?.ends_with("words").then_some(())
+        });
+        assert_eq!([find(&cluster, node, "ab1234", "--count"), find(&cluster, node, "3.5", "--count")], ["2", "1"]);
+    }
+    cluster.cli_at(0, &typed).unwrap();
+}

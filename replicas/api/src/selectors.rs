@@ -140,6 +140,7 @@ impl TokenRequest {
             return Err(malformed(format!("{right} names a claim, but only the tokens of an issuer have claims")));
         }
         let rights = Rights::of(self.may.clone()).map_err(|error| malformed(error.to_string()))?;
+        rights.check_selectors().map_err(|error| malformed(error.to_string()))?;
         let secret = self.secret.as_deref().map(str::parse).transpose();
         Ok((rights, secret.map_err(|error: BadToken| malformed(format!("secret: {error}")))?))
     }

@@ -29,7 +29,7 @@ const FATES_MAX: usize = OFFERS_MAX + 2 * REPORTED_TICKETS_MAX;
 
 /// From this version of the protocol on, messages can have additions.
 pub const PROTOCOL: u16 = 3;
-/// From this version on, an answer to a question records its value. A core speaks it once its linked clusters do too.
+/// From this version on, an answer to a question records its value, and selectors have numbers and booleans. A core speaks it once its linked clusters do too.
 pub const ANSWERS_PROTOCOL: u16 = 4;
 /// The kind of refusal for a hello whose edge cannot move to this cluster yet. Older edges get HTTP 503 instead.
 pub const MOVE_WAITS: &str = "move-waits";

@@ -42,7 +42,7 @@ pub enum Right {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadRight {
     #[error(
-        "{found:?} is not a right: use read, write, read:COLLECTION[/PREFIX], write:COLLECTION[/PREFIX], role:NAME, monitor, peer or admin"
+        "{found:?} is not a right: use read, write, read:COLLECTION[/PREFIX], write:COLLECTION[/PREFIX], monitor, peer or admin. Only a core node also has role:NAME"
     )]
     Unknown { found: String },
     #[error(transparent)]
@@ -263,6 +263,20 @@ impl Rights {
     pub fn for_older_releases(&self) -> Option<Self> {
         let plain: Vec<_> = self.plain().cloned().collect();
         Some(plain).filter(|plain| plain.len() <= OLDER_RIGHTS_MAX)?.try_into().ok()
+    }
+
+    /// Whether a selector has a number or a boolean. Nodes before format 17 and edges before protocol 4 cannot read such rights.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn have_typed_selectors(&self) -> bool {
+        self.all.iter().filter_map(AnyRight::scope).any(|scope| scope.selector != scope.selector.of_strings())
+    }
+
+    /// Refuses a selector that looks like an operator which selectors lack. Stored rights can have one.
+    #[doc(hidden)]
+    pub fn check_selectors(&self) -> Result<(), BadAnyRight> {
+        let mistake = self.all.iter().filter_map(AnyRight::scope).find_map(|scope| scope.selector.mistakes().next());
+        mistake.map_or(Ok(()), |mistake| Err(BadAnyRight::new(mistake)))
     }
 
     /// An edge names its rights by this, so that the core notices when they are outdated.

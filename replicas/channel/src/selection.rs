@@ -14,6 +14,8 @@ use skerry_model::document::View;
 use skerry_model::{CollectionName, DocumentKey};
 use skerry_query::Selector;
 use skerry_query::limits::SELECTOR_PAIRS_MAX;
+#[doc(hidden)]
+pub use skerry_query::placeholder;
 
 use crate::bounded;
 use crate::limits::SUBSCRIPTION_ENTRIES_MAX;
@@ -84,7 +86,7 @@ impl FromStr for Scope {
         let mut pairs = Vec::new();
         let prefix = loop {
             let pair = rest.split_once('=').filter(|(field, _)| !field.contains([',', '/']));
-            let (field, tail) = pair.ok_or_else(|| wrong("a field has no value"))?;
+            let (field, tail) = pair.ok_or_else(|| wrong("a field has no value, and the only operator is ="))?;
             // The name of a claim can be a URL.
             let braced = tail.find('}').filter(|_| tail.starts_with('{')).unwrap_or(0);
             let (value, tail) = tail.split_at(tail[braced..].find([',', '/']).map_or(tail.len(), |end| braced + end));
@@ -121,13 +123,6 @@ fn encoded(text: &str, reserved: &str) -> String {
         }
     }
     encoded
-}
-
-/// The name in a value such as `{sub}`. Only issuers put a claim in its place.
-#[doc(hidden)]
-#[must_use]
-pub fn placeholder(value: &str) -> Option<&str> {
-    value.strip_prefix('{')?.strip_suffix('}').filter(|name| !name.is_empty() && !name.contains(['{', '}']))
 }
 
 impl Scope {
@@ -216,6 +211,28 @@ impl Selection {
         self.scopes().is_some_and(|scopes| scopes.iter().any(|scope| !scope.selector.is_empty()))
     }
 
+    /// Without the pairs for numbers and booleans, which a core of release 0.4 cannot read. It covers more documents.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_strings(&self) -> Self {
+        let Some(scopes) = self.scopes() else { return self.clone() };
+        let wider = |scope: &Scope| Scope { entry: scope.entry.clone(), selector: scope.selector.of_strings() };
+        Self::only(scopes.iter().map(wider).collect()).expect("there are no more scopes than before")
+    }
+
+    /// Explains each pair that looks like an operator which selectors lack.
+    #[doc(hidden)]
+    pub fn mistakes(&self) -> impl Iterator<Item = String> {
+        self.scopes().into_iter().flatten().flat_map(|scope| scope.selector.mistakes())
+    }
+
+    /// Refuses the mistakes that the present selection does not have yet.
+    #[doc(hidden)]
+    pub fn check_after(&self, present: Option<&Self>) -> Result<(), BadSelection> {
+        let known = BTreeSet::from_iter(present.into_iter().flat_map(Self::mistakes));
+        self.mistakes().find(|mistake| !known.contains(mistake)).map_or(Ok(()), |mistake| Err(BadSelection(mistake)))
+    }
+
     /// All keys whose documents can be selected.
     #[doc(hidden)]
     #[must_use]
@@ -287,9 +304,15 @@ mod tests {
 
     #[test]
     fn scopes_are_parsed_and_printed_alike() {
-        for text in
-            ["a", "a/x:y=z", "a:b=c", "a:b=c,d.e=f=g/x/y", "a:b=R%2FD%20ö", "a:b={https://x.example/c,d}/{sub}/"]
-        {
+        for text in [
+            "a",
+            "a/x:y=z",
+            "a:b=c",
+            "a:b=c,d.e=f=g/x/y",
+            "a:b=R%2FD%20ö",
+            "a:b={https://x.example/c,d}/{sub}/",
+            "a:$number(b)=-7.5,$boolean(c)={d}",
+        ] {
             assert_eq!(text.parse::<Scope>().unwrap().to_string(), text);
         }
         let nine = format!("a:{}", ["b=c"; 9].join(","));
@@ -309,6 +332,19 @@ mod tests {
         }
         assert_eq!(of("orders orders:a=b/x"), of("orders"));
         assert_ne!(of("orders:a=b").digest(), of("orders:a=c").digest());
+    }
+
+    #[test]
+    fn only_a_new_mistake_is_refused() {
+        let stored = of("orders:status!=closed");
+        assert!(stored.check_after(None).unwrap_err().to_string().contains("the field \"status!\""));
+        assert_eq!(of("orders:status!=closed items").check_after(Some(&stored)), Ok(()));
+        assert!(of("orders:status!=closed items:a==b").check_after(Some(&stored)).is_err());
+    }
+
+    #[test]
+    fn an_older_core_gets_only_the_pairs_for_strings() {
+        assert_eq!(of("a:b=c,$number(d)=7 e:$boolean(f)=true/g").of_strings(), of("a:b=c e/g"));
     }
 
     #[test]

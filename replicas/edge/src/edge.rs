@@ -43,6 +43,10 @@ pub(crate) mod folder;
 mod memory;
 mod queries;
 mod stranded;
+fn warn_of_mistakes(selection: &Selection) {
+    selection.mistakes().for_each(|mistake| tracing::warn!("{mistake}"));
+}
+
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -180,6 +184,7 @@ impl Edge {
             replica.select(selection)?;
             replica.commit()?;
         }
+        warn_of_mistakes(&replica.reader().known().selection());
         if LEARNS_NODES && let Some(known) = replica.known_nodes()? {
             core.recall(known);
         }
@@ -459,7 +464,15 @@ impl Edge {
     /// # Errors
     /// [`Stopped`].
     pub async fn select(&self, wanted: Selection) -> Result<(), Stopped> {
+        warn_of_mistakes(&wanted);
         self.owner.run(move |replica| replica.select(wanted)).await
+    }
+
+    /// Like [`Self::select`], for a request. It refuses a new selector with an operator that selectors lack.
+    pub(crate) async fn select_checked(&self, wanted: Selection) -> Result<(), Problem> {
+        let checked = wanted.check_after(Some(&self.selection()));
+        checked.map_err(|error| Problem::new(ProblemKind::Malformed, error.to_string()))?;
+        Ok(self.select(wanted).await?)
     }
 
     /// Lowers the disk space for acknowledged changes, in bytes, until the edge is opened again. The edge keeps them for a

@@ -4,12 +4,12 @@ use std::future::Future;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, State};
+use axum::extract::{DefaultBodyLimit, Extension, State};
 use axum::http::{Method, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
 use futures::FutureExt as _;
-use skerry_api::access::{Access, Needed, of_shared_routes, part_in_query, segments};
+use skerry_api::access::{Access, Needed, Principal, of_shared_routes, part_in_query, segments};
 use skerry_api::bodies::{Collection, Collections, SubscriptionBody, SyncStatus};
 use skerry_api::dispatch::Dispatcher;
 use skerry_api::extract::Named;
@@ -153,8 +153,14 @@ fn with_description(router: Router, access: &Access) -> Router {
     api.serve("Skerry edge", router)
 }
 
-async fn collections(State(edge): State<Edge>) -> Result<Json<Collections>, ProblemResponse> {
-    Ok(Json(edge.collections()?))
+async fn collections(
+    State(edge): State<Edge>,
+    sender: Option<Extension<Principal>>,
+) -> Result<Json<Collections>, ProblemResponse> {
+    let mut all = edge.collections()?;
+    all.collections
+        .retain(|collection| sender.as_ref().is_none_or(|sender| sender.rights.concern(Some(&collection.name))));
+    Ok(Json(all))
 }
 
 async fn collection(
@@ -203,7 +209,7 @@ async fn subscribe(
     State(edge): State<Edge>,
     JsonBody(SubscriptionBody { subscription }): JsonBody<SubscriptionBody>,
 ) -> Result<Json<SubscriptionBody>, ProblemResponse> {
-    edge.select(subscription.selection()?).await?;
+    edge.select_checked(subscription.selection()?).await?;
     Ok(Json(SubscriptionBody::of(&edge.selection())))
 }
 

@@ -108,7 +108,8 @@ impl Request {
             RequestKind::Retry => json(&edge.decide_stranded(StrandedAction::Retry(id())).await?),
             RequestKind::Discard => json(&edge.decide_stranded(StrandedAction::Discard(id())).await?),
             RequestKind::Subscribe => {
-                edge.select(parse::<SubscriptionBody>("the subscription", body)?.subscription.selection()?).await?;
+                edge.select_checked(parse::<SubscriptionBody>("the subscription", body)?.subscription.selection()?)
+                    .await?;
                 json(&SubscriptionBody::of(&edge.selection()))
             }
             RequestKind::Subscription => json(&SubscriptionBody::of(&edge.selection())),

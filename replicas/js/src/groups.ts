@@ -3,6 +3,8 @@
 import type { NoValues } from "./inference.js";
 import type { Aggregates, Collection, Group, GroupPath, GroupQuery, Groups, Live } from "./types.js";
 
+type Grouping = Pick<GroupQuery<object, unknown, unknown>, "by" | "values" | "offset" | "timeZone">;
+
 /** Counts and adds up the matching documents. */
 export async function group<T, By extends GroupPath<T> = never, const Values extends Aggregates<T> = NoValues>(
   collection: Collection<T>,
@@ -20,6 +22,6 @@ export function watchGroups<T, By extends GroupPath<T> = never, const Values ext
 }
 
 /** As over HTTP, a query with `group` returns groups instead of a page. */
-function nested({ by, values, offset, ...query }: { by?: unknown; values?: unknown; offset?: string }): object {
-  return { group: { by, values, offset }, ...query };
+function nested({ by, values, offset, timeZone, ...query }: Grouping): object {
+  return { group: { by, values, offset, time_zone: timeZone }, ...query };
 }

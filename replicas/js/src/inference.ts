@@ -13,7 +13,7 @@ export type NotInferred<V> = [V][V extends unknown ? 0 : never];
 /** The value of an item of `by`. */
 export type GroupValue<T, Path> = Path extends "$key"
   ? string
-  : Path extends `$${"day" | "month" | "year"}(${string})`
+  : Path extends `$${"hour" | "day" | "month" | "year"}(${string})`
     ? string | null
     : ValueAt<T, Path>;
 

@@ -11,11 +11,11 @@ export interface JsonObject {
 /** `"all"`, or a list of `"COLLECTION"` and `"COLLECTION/KEY-PREFIX"`. */
 export type Subscription = "all" | string[];
 
-/** A part of a collection. Each field in `where` must be that string, or a list that contains it. */
+/** A part of a collection. Each field in `where` must be that value, or a list that contains it. */
 export interface SubscriptionEntry {
   collection: string;
   prefix?: string;
-  where?: Record<string, string>;
+  where?: Record<string, string | number | boolean>;
 }
 
 /** A subscription that can also select documents by their fields. */
@@ -243,7 +243,7 @@ export interface Page<T = JsonObject> {
 }
 
 /** A path, a part of a time such as `"$day(at)"`, or a path into each element of a list such as `"lines[].sku"`. */
-export type GroupPath<T> = Path<T> | `$${"day" | "month" | "year"}(${keyof T & string})`;
+export type GroupPath<T> = Path<T> | `$${"hour" | "day" | "month" | "year"}(${keyof T & string})`;
 
 export type Aggregate<T = JsonObject> =
   "$count" | { $sum: Path<T> } | { $avg: Path<T> } | { $min: Path<T> } | { $max: Path<T> };
@@ -258,6 +258,8 @@ export interface GroupQuery<T = JsonObject, By = GroupPath<T>, Values = Aggregat
   values?: Values;
   /** The offset from UTC at which days begin, such as `"+01:00"`. */
   offset?: string;
+  /** The zone in which days and hours are counted, such as `"Europe/Berlin"`. It takes the place of `offset`. */
+  timeZone?: string;
   /** Items of `by` and names of `values`; `"-total"` is descending. The values of `by` break ties. */
   sort?: readonly NotInferred<GroupOrder<(By | keyof Values) & string>>[];
   /** 10,000 by default and at most. */

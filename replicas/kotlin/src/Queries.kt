@@ -40,9 +40,11 @@ public data class GroupQuery(
     val limit: Int? = null,
     /** Only keys that begin with this text. */
     val prefix: String? = null,
+    /** The zone in which days and hours are counted, such as `Europe/Berlin`. It takes the place of [offset]. */
+    val timeZone: String? = null,
 ) {
     internal fun body() = objectOf(
-        "group" to objectOf("by" to by, "values" to values, "offset" to offset),
+        "group" to objectOf("by" to by, "values" to values, "offset" to offset, "time_zone" to timeZone),
         "where" to where,
         "sort" to sort,
         "limit" to limit,

@@ -157,12 +157,25 @@ impl fmt::Debug for Attachment {
     }
 }
 
+impl Attachment {
+    /// Whether the whole text is the name of a file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_name(text: &str) -> bool {
+        Self::named(text).is_some()
+    }
+
+    fn named(text: &str) -> Option<Self> {
+        Self::at_start(text.as_bytes()).filter(|parsed| parsed.to_string() == text)
+    }
+}
+
 impl FromStr for Attachment {
     type Err = Problem;
 
     fn from_str(text: &str) -> Result<Self, Problem> {
-        let parsed = Self::at_start(text.as_bytes()).filter(|parsed| parsed.to_string() == text);
-        parsed.ok_or_else(|| malformed(format!("the name of a file is like {PREFIX}HASH:SIZE, found \"{text:.100}\"")))
+        Self::named(text)
+            .ok_or_else(|| malformed(format!("the name of a file is like {PREFIX}HASH:SIZE, found \"{text:.100}\"")))
     }
 }
 

@@ -36,6 +36,8 @@ pub struct Execution {
     query: Query,
     later_branches: Vec<Query>,
     indexes: Vec<Index>,
+    /// The indexes that cannot be used yet.
+    awaited: Vec<Index>,
     shards: usize,
     /// The plans that have not had a turn yet, the most promising first.
     waiting: Vec<Plan>,
@@ -92,6 +94,7 @@ impl Execution {
             query: first,
             later_branches,
             indexes: ready.to_vec(),
+            awaited: Vec::new(),
             shards,
             waiting,
             runs: VecDeque::new(),
@@ -105,6 +108,14 @@ impl Execution {
             examined: 0,
             arrays: BTreeSet::new(),
         }
+    }
+
+    /// Names the indexes that are being built, or wait for that. A search that needs one of them may examine any number of documents, so
+    /// that it still has its answer during an upgrade. The server limits its time instead.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaiting(self, awaited: Vec<Index>) -> Self {
+        Self { awaited, ..self }
     }
 
     /// Before the first step: all entries that the query may read, by index.
@@ -253,7 +264,8 @@ impl Execution {
         // A count with a filter and no index has the budget of a page, so that its error suggests an index.
         let has_index = self.indexes_begun > 0 || self.waiting.iter().any(|plan| plan.index.is_some());
         let has_budget = groups.is_none() || (self.query.0.counts && !self.query.0.has_no_filter() && !has_index);
-        Some(Run::new(merge, groups, has_budget))
+        let awaits_words = self.awaited.iter().any(|index| plan::can_search_in(&self.query.0, index));
+        Some(Run::new(merge, groups, has_budget && !awaits_words))
     }
 
     /// Only documents tell whether a suggested field needs `[]`. Those outside the prefix may be closed to the sender.

@@ -18,6 +18,7 @@ use crate::json::Json;
 use crate::limits::{self, ENTRIES_BYTES_MAX, ENTRIES_MAX, WORD_ENTRIES_GROWTH_MAX, WORD_ENTRIES_MAX};
 use crate::order::{self, SortField};
 use crate::path::{self, Path};
+use crate::search::WordRules;
 use crate::{KeyRange, malformed, quoted, search};
 
 const OVERFLOW: u8 = 0;
@@ -32,6 +33,7 @@ pub struct Index {
     /// The column that is written with `[]`, or that has the words.
     pub(crate) multikey: Option<usize>,
     pub(crate) words: Arc<[Path]>,
+    word_rules: WordRules,
 }
 
 impl Index {
@@ -78,7 +80,34 @@ impl Index {
             columns.push(SortField { path: Path::ROOT, descending: false });
         }
         columns.push(SortField::key_after(&columns));
-        Ok(Self { definition: Arc::new(definition.clone()), columns: columns.into(), multikey, words: words.into() })
+        Ok(Self {
+            definition: Arc::new(definition.clone()),
+            columns: columns.into(),
+            multikey,
+            words: words.into(),
+            word_rules: WordRules::Current,
+        })
+    }
+
+    /// The same index with the entries that release 0.4 stores. They differ only in a word index.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_outdated_words(self) -> Self {
+        if self.words.is_empty() { self } else { Self { word_rules: WordRules::Outdated, ..self } }
+    }
+
+    /// Such an index must be built again, and no query may use it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_outdated_words(&self) -> bool {
+        self.word_rules == WordRules::Outdated
+    }
+
+    /// Whether it is a word index with other entries than release 0.4 stores.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_current_words(&self) -> bool {
+        !self.words.is_empty() && !self.has_outdated_words()
     }
 
     /// The definition as it was given.
@@ -130,7 +159,7 @@ impl Index {
         let (mut entries, mut entry) = (BTreeSet::new(), before.to_vec());
         let mut room = Some(ENTRIES_BYTES_MAX + WORD_ENTRIES_GROWTH_MAX * root.0.len());
         for (number, field) in self.words.iter().enumerate() {
-            search::for_each_word(field, key, root, &mut |word| {
+            self.word_rules.for_each_word(field, key, root, &mut |word| {
                 let Some(left) = room else { return };
                 entry.truncate(before.len());
                 order::push_text(&mut entry, &search::tagged(number, word), false);

@@ -13,6 +13,7 @@
 //! of a page (`group/mod.rs`).
 
 mod answer;
+mod compat;
 mod constraint;
 mod cursor;
 mod execution;
@@ -36,6 +37,7 @@ mod source;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod time;
 mod unique;
 mod words;
 
@@ -47,12 +49,16 @@ pub use find::Find;
 pub use group::{GroupedFind, Grouping, Groups};
 pub use index::Index;
 pub use live::{LiveResult, LiveUpdate};
+#[doc(hidden)]
+pub use path::{field_names, field_path};
 pub use query::Query;
 pub use registry::{LiveId, Registry};
 #[doc(hidden)]
-pub use selector::{Selector, SelectorIndex};
+pub use selector::{Selector, SelectorIndex, ValueType, placeholder};
 use skerry_model::problem::{Problem, ProblemKind};
 pub use source::{KeyRange, Scanned, Source};
+#[doc(hidden)]
+pub use time::{ExpiryTimes, WrittenTime, time_zone};
 #[doc(hidden)]
 pub use unique::{check_unique_fields, repeated_field};
 

@@ -39,7 +39,7 @@ impl Path {
         }
         if text.starts_with('$') && text.ends_with(')') {
             return Err(refuse(
-                "cannot stand here: $folded is for sorts and indexes, $words for indexes, and $day for groups",
+                "cannot stand here: $folded is for sorts and indexes, $words for indexes, $day for groups, and $number for selectors",
             ));
         }
         if text.starts_with('$') {
@@ -114,6 +114,23 @@ impl Path {
         }
         value.0.into()
     }
+}
+
+/// The names in a path such as `closed.at`.
+///
+/// # Errors
+/// When the text is not the path of a field.
+pub fn field_names(text: &str) -> Result<Vec<String>, Problem> {
+    match Path::parse(text)? {
+        Path::Fields(names) => Ok(names.iter().map(|name| Json(name).text().into_owned()).collect()),
+        _ => Err(malformed(format!("{} is not the path of a field", quoted(text)))),
+    }
+}
+
+/// The inverse of [`field_names`].
+#[must_use]
+pub fn field_path(names: &[String]) -> String {
+    Path::Fields(names.iter().map(|name| json::string(name)).collect()).to_string()
 }
 
 /// The path in a text such as `$folded(name)`.

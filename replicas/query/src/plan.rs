@@ -57,6 +57,11 @@ pub(crate) fn plans(query: &Compiled, indexes: &[Index]) -> Vec<Plan> {
     plans
 }
 
+/// Whether the search of a query could use this index.
+pub(crate) fn can_search_in(query: &Compiled, index: &Index) -> bool {
+    Plan::with_words(query, 0, index).is_some()
+}
+
 impl Plan {
     fn scan(query: &Compiled) -> Self {
         let by_key = query.order.first().filter(|field| field.path == Path::Key);

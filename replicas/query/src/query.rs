@@ -19,6 +19,7 @@ use crate::json::{self, Json};
 use crate::order::{self, SortField};
 use crate::path::Path;
 use crate::projection::Projection;
+use crate::selector::Pair;
 use crate::{Find, FoundPage, GroupedFind, Selector, limits, malformed, quoted};
 
 /// A checked query on a collection. Clones are cheap.
@@ -120,7 +121,7 @@ impl Query {
     pub fn within(&self, parts: &[(&str, &Selector)]) -> Self {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for (prefix, selector) in parts {
-            let paths: Vec<_> = selector.encoded_pairs().map(|(path, _)| path).collect();
+            let paths: Vec<_> = selector.encoded_pairs().map(|pair| &pair.path).collect();
             if prefix.starts_with(self.prefix()) || self.prefix().starts_with(prefix) {
                 groups.entry((*prefix, paths)).or_default().push(*selector);
             }
@@ -156,7 +157,7 @@ impl Query {
     #[must_use]
     pub fn is_within(&self, selector: &Selector) -> bool {
         let equalities = &self.0.constraints.equalities;
-        selector.encoded_pairs().all(|(path, value)| {
+        selector.encoded_pairs().all(|Pair { path, value, .. }| {
             equalities.iter().any(|equality| equality.path == *path && equality.values.iter().all(|one| one == value))
         })
     }
@@ -211,11 +212,12 @@ impl Query {
         self.0.aggregation.is_some() && !self.0.explains
     }
 
-    /// Whether the server must limit its time. A page limits its rows instead, and nothing can make a plain count cheaper.
+    /// Whether the server must limit its time. A page without a search limits its rows instead, and nothing can make a plain
+    /// count cheaper.
     #[doc(hidden)]
     #[must_use]
     pub fn needs_deadline(&self) -> bool {
-        self.aggregates() && !(self.0.counts && self.0.has_no_filter())
+        self.0.constraints.search.is_some() || (self.aggregates() && !(self.0.counts && self.0.has_no_filter()))
     }
 
     /// The same query with a larger page, since a live query has no second page.

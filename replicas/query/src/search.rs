@@ -7,14 +7,15 @@
 use serde::Deserialize;
 use serde_json::Value;
 use skerry_model::DocumentKey;
+use skerry_model::attachment::Attachment;
 use skerry_model::problem::Problem;
 
 use crate::filter::{Filter, Test};
 use crate::json::{Json, JsonType};
 use crate::limits::{self, INDEX_FIELDS_MAX, SEARCH_BYTES_MAX, SEARCH_TERMS_MAX};
-use crate::malformed;
 use crate::path::Path;
-use crate::words::{self, WordKind};
+use crate::words::compounds::{self, Term};
+use crate::{compat, malformed};
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Search {
@@ -23,10 +24,12 @@ pub(crate) struct Search {
     pub(crate) fields: Vec<Path>,
 }
 
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Term {
-    pub(crate) word: String,
-    pub(crate) is_prefix: bool,
+/// How texts become the words of an index.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WordRules {
+    Current,
+    /// Those of release 0.4. No search can use such an index.
+    Outdated,
 }
 
 #[derive(Deserialize)]
@@ -53,20 +56,12 @@ impl Search {
             Some(fields) => fields.iter().map(|field| Path::parse(field)).collect::<Result<_, _>>()?,
         };
         limits::check("$search", fields.len(), INDEX_FIELDS_MAX, "fields")?;
-        let mut terms = Vec::new();
-        words::split(&text, &mut |word, kind| {
-            if kind != WordKind::Last {
-                terms.push(Term { word: word.to_owned(), is_prefix: kind == WordKind::Lone });
-            }
-        });
+        let terms = compounds::terms(&text);
         limits::check("the text of $search", terms.len(), SEARCH_TERMS_MAX, "words")?;
-        Ok(match terms.last_mut() {
-            None if text.trim().is_empty() => Filter::And(Vec::new()),
-            None => Filter::Test(Some(Path::Key), Test::OneOf(Vec::new())),
-            Some(last) => {
-                last.is_prefix = true;
-                Filter::Search(Self { terms, fields }.into())
-            }
+        Ok(match terms[..] {
+            [] if text.trim().is_empty() => Filter::And(Vec::new()),
+            [] => Filter::Test(Some(Path::Key), Test::OneOf(Vec::new())),
+            _ => Filter::Search(Self { terms, fields }.into()),
         })
     }
 
@@ -75,7 +70,7 @@ impl Search {
         const _: () = assert!(SEARCH_TERMS_MAX <= u64::BITS as usize);
         let (mut found, mut completion) = (0_u64, String::new());
         for (number, field) in self.fields.iter().enumerate() {
-            for_each_word(field, key, root, &mut |word| {
+            WordRules::Current.for_each_word(field, key, root, &mut |word| {
                 for (at, _) in self.terms.iter().enumerate().filter(|(_, term)| term.matches(word)) {
                     found |= 1 << at;
                     if at + 1 == self.terms.len() && (completion.is_empty() || word < completion.as_str()) {
@@ -91,30 +86,34 @@ impl Search {
     }
 }
 
-impl Term {
-    fn matches(&self, word: &str) -> bool {
-        if self.is_prefix { word.starts_with(&self.word) } else { word == self.word }
-    }
-}
-
 pub(crate) fn tagged(field: usize, word: &str) -> String {
     const DIGITS: [&str; INDEX_FIELDS_MAX] = ["0", "1", "2", "3", "4", "5", "6", "7"];
     [DIGITS[field], word].concat()
 }
 
-pub(crate) fn for_each_word(field: &Path, key: &DocumentKey, root: Json<'_>, visit: &mut dyn FnMut(&str)) {
-    field.any(key, root, &mut |value| {
-        split_value(value.unwrap_or(Json::NULL), &mut |word, _| visit(word));
-        false
-    });
-}
+impl WordRules {
+    pub(crate) fn for_each_word(self, field: &Path, key: &DocumentKey, root: Json<'_>, visit: &mut dyn FnMut(&str)) {
+        field.any(key, root, &mut |value| {
+            self.split_value(value.unwrap_or(Json::NULL), visit);
+            false
+        });
+    }
 
-fn split_value(value: Json<'_>, visit: &mut dyn FnMut(&str, WordKind)) {
-    match value.kind() {
-        JsonType::String => words::split(&value.text(), visit),
-        JsonType::Number => words::split(str::from_utf8(value.0).unwrap_or_default(), visit),
-        JsonType::Array => value.elements().for_each(|element| split_value(element, visit)),
-        JsonType::Object => value.fields().for_each(|(_, field)| split_value(field, visit)),
-        JsonType::Null | JsonType::Boolean => {}
+    fn split_value(self, value: Json<'_>, visit: &mut dyn FnMut(&str)) {
+        match value.kind() {
+            JsonType::String => self.split_text(&value.text(), visit),
+            JsonType::Number => self.split_text(str::from_utf8(value.0).unwrap_or_default(), visit),
+            JsonType::Array => value.elements().for_each(|element| self.split_value(element, visit)),
+            JsonType::Object => value.fields().for_each(|(_, field)| self.split_value(field, visit)),
+            JsonType::Null | JsonType::Boolean => {}
+        }
+    }
+
+    fn split_text(self, text: &str, visit: &mut dyn FnMut(&str)) {
+        match self {
+            Self::Outdated => compat::for_each_word(text, visit),
+            Self::Current if Attachment::is_name(text) => {}
+            Self::Current => compounds::for_each_word(text, visit),
+        }
     }
 }

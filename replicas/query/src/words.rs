@@ -1,7 +1,13 @@
 //! Folds text and splits it into words. Index entries consist of the results, so they must never change: all tables are those of
 //! Unicode 16.0, and none is from the standard library.
 //!
-//! Unlike in UAX 29, each punctuation mark ends a word, so that `eau` finds `l'eau`.
+//! The word boundaries of UAX 29 would not do: they keep `l'eau` and `삼성TV` whole, so that neither `eau` nor `TV` finds them. Here,
+//! each punctuation mark ends a word, and [`compounds`] adds the words that people write across one.
+
+pub(crate) mod compounds;
+mod spelling;
+
+use std::ops::Range;
 
 use caseless::Caseless as _;
 use unicode_general_category::{GeneralCategory, get_general_category};
@@ -92,9 +98,8 @@ fn push_plain(out: &mut String, character: char) {
     out.push_str(plain);
 }
 
-/// Visits the folded words of a text in their order.
-pub(crate) fn split(text: &str, visit: &mut dyn FnMut(&str, WordKind)) {
-    let folded = fold(text);
+/// Visits the positions of the words in a folded text, in their order.
+pub(crate) fn split(folded: &str, visit: &mut dyn FnMut(Range<usize>, WordKind)) {
     // The start of the word or character that is being read, and that of the unspaced character before it.
     let (mut class, mut start, mut before) = (Class::Separator, 0, None);
     for (at, character) in folded.char_indices().chain([(folded.len(), ' ')]) {
@@ -102,7 +107,7 @@ pub(crate) fn split(text: &str, visit: &mut dyn FnMut(&str, WordKind)) {
         if next == Class::Mark || (next == class && class != Class::Unspaced) {
             continue;
         }
-        let mut found = |from: usize, kind| visit(shortened(&folded[from..at]), kind);
+        let mut found = |from: usize, kind| visit(from..at, kind);
         if let Some(before) = before {
             found(before, WordKind::Whole);
         }
@@ -117,7 +122,8 @@ pub(crate) fn split(text: &str, visit: &mut dyn FnMut(&str, WordKind)) {
     }
 }
 
-fn shortened(word: &str) -> &str {
+/// The part of a word that counts.
+pub(crate) fn shortened(word: &str) -> &str {
     let end = if word.len() > WORD_CHARS_MAX { word.char_indices().nth(WORD_CHARS_MAX) } else { None };
     end.map_or(word, |(end, _)| &word[..end])
 }

@@ -7,7 +7,7 @@ from fractions import Fraction
 from typing import Any
 
 from data import Dataset
-from words import TOKENIZER, is_half_pair, prepared, text_of
+from words import TOKENIZER, respelled, stored_words, terms, text_of
 
 PERIODS = {"day": "%Y-%m-%d", "month": "%Y-%m", "year": "%Y"}
 RANGES = {"$gt": ">", "$gte": ">=", "$lt": "<", "$lte": "<="}
@@ -76,30 +76,30 @@ def direction(field: str) -> str:
 
 
 class Tokenizer:
-    """FTS5's words of a text."""
+    """Lets FTS5 fold one word."""
 
     def __init__(self) -> None:
         self.db = sqlite3.connect(":memory:")
         self.db.execute(f'CREATE VIRTUAL TABLE texts USING fts5(text, tokenize="{TOKENIZER}")')
         self.db.execute("CREATE VIRTUAL TABLE words USING fts5vocab(texts, instance)")
 
-    def words(self, text: str) -> list[str]:
-        self.db.execute("INSERT INTO texts VALUES (?)", [prepared(text, stored=False)])
-        words = [word for (word,) in self.db.execute("SELECT term FROM words ORDER BY offset")]
+    def fold(self, word: str) -> str:
+        self.db.execute("INSERT INTO texts VALUES (?)", [word])
+        [(folded,)] = self.db.execute("SELECT term FROM words")
         self.db.rollback()
-        return words
+        return folded
 
 
 class Oracle:
     def __init__(self, data: Dataset) -> None:
-        self.words = Tokenizer().words
+        self.fold = Tokenizer().fold
         # The empty path is the whole document.
         self.columns = {path: f"c{number}" for number, path in enumerate(["", *data.texts])}
         columns = ", ".join(self.columns.values())
         self.db = sqlite3.connect(":memory:")
         self.db.create_function("encoded", 1, encoded, deterministic=True)
         self.db.create_function("kind", 1, kind, deterministic=True)
-        self.db.create_function("folded", 1, lambda word: word and self.words(word)[0])
+        self.db.create_function("folded", 1, lambda word: word and self.fold(respelled(word)))
         self.db.create_aggregate("sum", 1, Sum)
         self.db.create_aggregate("avg", 1, Mean)
         self.db.executescript(f"""
@@ -107,17 +107,22 @@ class Oracle:
             CREATE VIRTUAL TABLE texts USING fts5({columns}, tokenize="{TOKENIZER}");
             CREATE VIRTUAL TABLE instances USING fts5vocab(texts, instance);""")
         for number, (key, document) in enumerate(data.documents.items()):
-            texts = [prepared(key if path == "$key" else text_of(document, path), stored=True) for path in self.columns]
+            texts = [stored_words(key if path == "$key" else text_of(document, path)) for path in self.columns]
             self.db.execute("INSERT INTO documents VALUES (?, ?, ?)", [number, key, json.dumps(document)])
             self.db.execute(f"INSERT INTO texts (rowid, {columns}) VALUES (?{', ?' * len(texts)})", [number, *texts])
-        self.db.executescript("CREATE TABLE words AS SELECT * FROM instances; CREATE INDEX by_doc ON words (doc, term)")
+        self.db.executescript("""
+            CREATE TABLE words (term TEXT, doc INTEGER, col TEXT);
+            INSERT INTO words SELECT term, doc, col FROM instances;
+            CREATE INDEX by_doc ON words (doc, term);
+            CREATE INDEX by_term ON words (term);""")
+
+    def is_word(self, patterns: list[str], fields: list[str]) -> str:
+        columns = ", ".join(quoted(self.columns[field]) for field in fields)
+        return f"col IN ({columns}) AND ({' OR '.join(f'term GLOB {quoted(pattern)}' for pattern in patterns)})"
 
     def match(self, text: str, fields: list[str]) -> str:
-        words = " AND ".join(f'"{word}"' + "*" * is_half_pair(word) for word in self.words(text)).rstrip("*")
-        if not words:
-            return "FALSE" if text.strip() else "TRUE"
-        columns = " ".join(self.columns[field] for field in fields)
-        return f"number IN (SELECT rowid FROM texts('{{{columns}}}: ({words}*)'))"
+        found = [f"number IN (SELECT doc FROM words WHERE {self.is_word(it, fields)})" for it in terms(text, self.fold)]
+        return " AND ".join(found) or ("FALSE" if text.strip() else "TRUE")
 
     def where(self, conditions: dict) -> str:
         parts = ["TRUE"]
@@ -137,13 +142,12 @@ class Oracle:
             fields = [expression(field.lstrip("-")) + direction(field) for field in sort]
             return ", ".join([*fields, "name" + direction(sort[-1])])
         search = query["where"].get("$search", {"text": ""})
-        words, fields = self.words(search["text"]), search.get("fields", [""])
+        words, fields = terms(search["text"], self.fold), search.get("fields", [""])
         if not words:
             return "name"
         ranks = []
         for rank in range(1, len(fields) + 1):
-            columns = ", ".join(quoted(self.columns[field]) for field in fields[:rank])
-            word = f"SELECT min(term) FROM words WHERE doc = number AND col IN ({columns}) AND term GLOB '{words[-1]}*'"
+            word = f"SELECT min(term) FROM words WHERE doc = number AND {self.is_word(words[-1], fields[:rank])}"
             ranks.append(f"WHEN {self.match(search['text'], fields[:rank])} THEN {rank} || ({word})")
         return f"CASE {' '.join(ranks)} END, name"
 

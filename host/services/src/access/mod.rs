@@ -144,6 +144,9 @@ impl AccessService {
         if !fit_older_nodes(rights) {
             self.0.node.await_format(Format::SELECTORS, "selectors, required claims and more than 64 rights").await?;
         }
+        if rights.have_typed_selectors() {
+            self.0.node.await_format(Format::CUSTODY, "selectors for numbers and booleans").await?;
+        }
         Ok(())
     }
 

@@ -200,7 +200,11 @@ impl SyncService {
             return Ok(Answer::Refused(Refusal { kind: ProblemKind::Refused.name().to_owned(), detail }));
         }
         let rights = &*sender.rights;
-        let may = if hello.protocol >= envelope::PROTOCOL { Some(rights.clone()) } else { rights.for_older_releases() };
+        let may = match hello.protocol {
+            ..envelope::PROTOCOL => rights.for_older_releases(),
+            envelope::PROTOCOL => (!rights.have_typed_selectors()).then(|| rights.clone()),
+            _ => Some(rights.clone()),
+        };
         let Some(may) = may else {
             let detail =
                 format!("this edge is too old for the rights of {sender}: upgrade it, which keeps its unsent changes");

@@ -663,7 +663,7 @@ impl Catalog {
             CatalogStep::SetSchema { name, schema } => next.set_schema(name, schema.as_ref()),
             CatalogStep::SetArchive(url) => next.set_archive(url.as_ref()),
             CatalogStep::SetWhenFull(when_full) => next.when_full = *when_full,
-            CatalogStep::RaiseFormat(format) => next.format = next.format.max(*format),
+            CatalogStep::RaiseFormat(format) => next.raise_format(*format),
             CatalogStep::Links(step) => next.take_link_step(step),
             CatalogStep::Index { name, step } => next.take_index_step(name, step),
             CatalogStep::Edge { .. } => {}

@@ -1,4 +1,4 @@
-//! Limits the time of a count or group, and the memory of all of them together.
+//! Limits the time of a count, group or search, and the memory of all of them together.
 
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_query::Query;

@@ -14,6 +14,9 @@ pub(crate) struct StoredIndex {
     pub(crate) number: u32,
     pub(crate) definition: IndexDefinition,
     pub(crate) phase: IndexPhase,
+    /// A word index of release 0.4 lacks this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_current_words: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +35,8 @@ pub(crate) enum IndexPhase {
 
 impl StoredIndex {
     pub(crate) fn compile(&self) -> Result<Index, Error> {
-        Index::new(&self.definition).map_err(|problem| ROWS.error(problem.detail))
+        let index = Index::new(&self.definition).map_err(|problem| ROWS.error(problem.detail))?;
+        Ok(if self.has_current_words { index } else { index.with_outdated_words() })
     }
 
     pub(crate) fn is_dropped(&self) -> bool {
@@ -55,7 +59,7 @@ mod tests {
     #[test]
     fn golden() {
         let definition = IndexDefinition { name: "i".parse().unwrap(), fields: vec!["n".to_owned()] };
-        let index = StoredIndex { number: 2, definition, phase: IndexPhase::Ready };
+        let index = StoredIndex { number: 2, definition, phase: IndexPhase::Ready, has_current_words: false };
         check_golden(&ROWS.key(place().collection), "5000000007");
         check_golden(&index.prefix(place().collection).into(), "510000000700000002");
         check_golden(

@@ -55,7 +55,8 @@ impl Indexes {
         self.0.contains_key(&collection)
     }
 
-    /// Begins to build the indexes that are new in the catalog, and to drop those that it lacks.
+    /// Begins to build the indexes that are new in the catalog, and to drop those that it lacks. An index with outdated
+    /// words is replaced.
     pub(super) fn follow_catalog(&mut self, table: &mut Table, known: &ClusterView) {
         let all: BTreeSet<_> = known.collections().map(|known| known.id).chain(self.0.keys().copied()).collect();
         for collection in all {
@@ -64,8 +65,8 @@ impl Indexes {
             if missing.is_empty() && indexes.is_empty() {
                 continue;
             }
-            for LocalIndex { stored, .. } in indexes.iter_mut().filter(|index| !index.stored.is_dropped()) {
-                match missing.iter().position(|wanted| *wanted == stored.definition) {
+            for LocalIndex { stored, compiled } in indexes.iter_mut().filter(|index| !index.stored.is_dropped()) {
+                match missing.iter().position(|wanted| *wanted == stored.definition && !compiled.has_outdated_words()) {
                     Some(at) => drop(missing.remove(at)),
                     None => stored.phase = IndexPhase::Dropping { last: None },
                 }
@@ -116,8 +117,10 @@ impl LocalIndex {
         let compiled = Index::new(&definition).inspect_err(|problem| {
             tracing::warn!(index = %definition.name, %problem, "this edge cannot build an index: queries run without it");
         });
-        let stored = StoredIndex { number, definition, phase: IndexPhase::Building { last: None, indexed: 0 } };
-        Some(Self { stored, compiled: compiled.ok()? })
+        let compiled = compiled.ok()?;
+        let phase = IndexPhase::Building { last: None, indexed: 0 };
+        let stored = StoredIndex { number, definition, phase, has_current_words: compiled.has_current_words() };
+        Some(Self { stored, compiled })
     }
 
     fn covers(&self, key: &DocumentKey) -> bool {

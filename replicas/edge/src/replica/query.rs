@@ -56,10 +56,13 @@ impl Reader {
             return Err(Problem::new(ProblemKind::Malformed, detail).into());
         }
         let mut source = self.collection_snapshot(query.collection())?;
+        let building = source.indexes.iter().filter(|index| matches!(index.phase, IndexPhase::Building { .. }));
+        let awaited = building.map(StoredIndex::compile).collect::<Result<_, _>>()?;
         source.indexes.retain(|index| index.phase == IndexPhase::Ready);
         let ready = source.indexes.iter().map(StoredIndex::compile).collect::<Result<Vec<_>, _>>()?;
         let is_complete = source.known.has_all(query);
-        Ok(RunningQuery { execution: Execution::on_snapshot(query, &ready, 1), source, is_complete }.step()?)
+        let execution = Execution::on_snapshot(query, &ready, 1).awaiting(awaited);
+        Ok(RunningQuery { execution, source, is_complete }.step()?)
     }
 
     /// Lists the indexes of a collection with their state at this edge, in the order of their names.

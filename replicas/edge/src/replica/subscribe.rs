@@ -62,13 +62,16 @@ impl Replica {
         self.select(asked.into())
     }
 
-    /// Like [`Self::subscribe`], with selectors. A core that knows none sends all documents with their keys.
+    /// Like [`Self::subscribe`], with selectors. An older core leaves out the pairs that it does not know, and so sends more documents.
     ///
     /// # Errors
     /// [`Error`].
     pub fn select(&mut self, asked: Selection) -> Result<(), Error> {
-        let is_core_older = self.identity.protocol.is_some_and(|protocol| protocol < envelope::PROTOCOL);
-        let wanted = if is_core_older { asked.keys().into() } else { asked.clone() };
+        let wanted = match self.identity.protocol {
+            Some(..envelope::PROTOCOL) => asked.keys().into(),
+            Some(envelope::PROTOCOL) => asked.of_strings(),
+            _ => asked.clone(),
+        };
         let wanted = match self.identity.may.as_ref().map(Rights::selection) {
             // Together they may have too many parts. The rights alone never do.
             Some(readable) => wanted.both(&readable).unwrap_or(readable),

@@ -95,7 +95,7 @@ class CollectionRequests:
     def group(self, where: types.Filter | None, query: types.GroupQuery) -> Request[types.Groups]:
         refuse_unknown(query, types.GroupQuery.__optional_keys__)
         rest = dict(query)
-        group = {name: rest.pop(name) for name in ("by", "values", "offset") if name in rest}
+        group = {name: rest.pop(name) for name in ("by", "values", "offset", "time_zone") if name in rest}
         return self._query(where=where, group=group, **rest), unchanged
 
     def _query(self, prefix: object = "", **body: object) -> bytes:

@@ -116,6 +116,8 @@ class GroupQuery(_Range, total=False):
     """Such as `{"orders": "$count", "total": {"$sum": "price"}}`."""
     offset: str
     """The offset from UTC at which days begin, such as `"+01:00"`."""
+    time_zone: str
+    """The zone in which days and hours are counted, such as `"Europe/Berlin"`. It takes the place of `offset`."""
 
 
 class Page(TypedDict, Generic[_T]):

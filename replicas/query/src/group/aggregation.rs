@@ -3,14 +3,19 @@
 use std::sync::Arc;
 
 use jiff::fmt::temporal::Pieces;
-use jiff::tz::Offset;
+use jiff::tz::{Offset, TimeZone};
 use serde_json::Value;
 use skerry_model::problem::Problem;
 
 use super::Grouping;
 use crate::limits::{self, GROUP_VALUES_MAX, GROUPS_RETURNED_MAX, PATH_BYTES_MAX, SORT_FIELDS_MAX};
 use crate::path::{self, Path};
-use crate::{Find, malformed, quoted};
+use crate::{Find, WrittenTime, malformed, quoted, time};
+
+/// The length of `2026-03-01`.
+const DATE_CHARS: usize = 10;
+/// The periods of a time, each with the length of its text.
+const PERIODS: [(&str, usize); 4] = [("$hour", 13), ("$day", DATE_CHARS), ("$month", 7), ("$year", 4)];
 
 /// The default only counts.
 #[derive(Debug, Default)]
@@ -19,7 +24,8 @@ pub(crate) struct Aggregation {
     pub(super) columns: Vec<Column>,
     /// The list whose elements are the rows.
     pub(super) list: Option<Arc<Path>>,
-    offset: Option<Offset>,
+    /// `None` for UTC.
+    zone: Option<TimeZone>,
     pub(super) sort: Vec<SortColumn>,
     pub(super) limit: usize,
 }
@@ -34,7 +40,7 @@ pub(super) struct Column {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Function {
     By,
-    /// By so many characters of a date.
+    /// By so many characters of a local time.
     ByPeriod(usize),
     Count,
     Sum,
@@ -58,7 +64,7 @@ pub(super) struct SortColumn {
 }
 
 impl Aggregation {
-    pub(crate) fn new(Grouping { by, values, offset }: &Grouping, find: &Find) -> Result<Self, Problem> {
+    pub(crate) fn new(Grouping { by, values, offset, time_zone }: &Grouping, find: &Find) -> Result<Self, Problem> {
         if find.count || find.cursor.is_some() || find.fields.is_some() {
             return Err(malformed("groups take no count, cursor or fields"));
         }
@@ -72,7 +78,13 @@ impl Aggregation {
         limits::check("by", by.len(), SORT_FIELDS_MAX, "fields")?;
         limits::check("sort", find.sort.len(), SORT_FIELDS_MAX, "fields")?;
         limits::check("the query", values.len(), GROUP_VALUES_MAX, "values")?;
-        let mut all = Self { offset: offset.as_deref().map(parse_offset).transpose()?, limit, ..Self::default() };
+        let zone = match (offset, time_zone) {
+            (None, None) => None,
+            (Some(offset), None) => Some(TimeZone::fixed(parse_offset(offset)?)),
+            (None, Some(name)) => Some(time::time_zone(name)?),
+            (Some(_), Some(_)) => return Err(malformed("give offset or time_zone, not both")),
+        };
+        let mut all = Self { zone, limit, ..Self::default() };
         for text in by {
             all.add(text, parse_by(text)?)?;
         }
@@ -89,17 +101,13 @@ impl Aggregation {
         self.list.is_none().then(|| self.columns.iter().filter_map(path).collect())
     }
 
-    /// The date of a time, such as `2026-03-01`.
-    pub(super) fn date(&self, time: &str) -> Option<String> {
-        // The library also reads 20260301, which may be any number.
-        let pieces = Pieces::parse(time).ok().filter(|_| time.as_bytes().get(4) == Some(&b'-'))?;
-        let Some((time, written)) = pieces.time().zip(pieces.to_numeric_offset()) else {
-            return Some(pieces.date().to_string());
-        };
-        let shift = self.offset.unwrap_or(Offset::UTC).duration_since(written);
-        // The first and the last day often stand for "never", and have no neighbour.
-        let shifted = pieces.date().to_datetime(time).checked_add(shift).ok().filter(|shifted| shifted.year() >= 0);
-        Some(shifted.map_or(pieces.date(), |shifted| shifted.date()).to_string())
+    /// The first characters of the local time, such as `2026-03-01` or `2026-03-01T14`. A date has no hour.
+    pub(super) fn period(&self, time: &str, characters: usize) -> Option<String> {
+        static UTC: TimeZone = TimeZone::UTC;
+        let (date, time) = WrittenTime::parse(time)?.in_zone(self.zone.as_ref().unwrap_or(&UTC));
+        let mut period = if characters > DATE_CHARS { format!("{date}T{:02}", time?.hour()) } else { date.to_string() };
+        period.truncate(characters);
+        Some(period)
     }
 
     fn add(&mut self, name: &str, (function, path): (Function, &str)) -> Result<(), Problem> {
@@ -137,14 +145,14 @@ impl Aggregation {
 }
 
 fn parse_by(text: &str) -> Result<(Function, &str), Problem> {
-    for (name, characters) in [("$day", 10), ("$month", 7), ("$year", 4)] {
+    for (name, characters) in PERIODS {
         if let Some(path) = path::argument(text, name) {
             return Ok((Function::ByPeriod(characters), path));
         }
     }
     if text.starts_with('$') && text != "$key" {
         return Err(malformed(format!(
-            "cannot group by {}: name a path, $day(PATH), $month(PATH) or $year(PATH)",
+            "cannot group by {}: name a path, $hour(PATH), $day(PATH), $month(PATH) or $year(PATH)",
             quoted(text)
         )));
     }
@@ -170,7 +178,7 @@ fn parse_value(value: &Value) -> Result<(Function, &str), Problem> {
 fn parse_offset(text: &str) -> Result<Offset, Problem> {
     let time = format!("2000-01-01T00:00{text:.7}");
     let offset = Pieces::parse(&time).ok().and_then(|pieces| pieces.to_numeric_offset());
-    offset
-        .filter(|offset| text.starts_with(['+', '-', 'Z']) && offset.seconds().abs() < 24 * 60 * 60)
-        .ok_or_else(|| malformed(format!("offset must be like +01:00, found {}", quoted(text))))
+    offset.filter(|offset| text.starts_with(['+', '-', 'Z']) && offset.seconds().abs() < 24 * 60 * 60).ok_or_else(
+        || malformed(format!("offset must be like +01:00, found {}; time_zone takes the name of a zone", quoted(text))),
+    )
 }

@@ -43,6 +43,9 @@ pub struct Grouping {
     /// The offset from UTC at which days begin, such as `+01:00`.
     #[serde(skip_serializing_if = "Option::is_none")]
     offset: Option<String>,
+    /// The zone in which days and hours are counted, such as `Europe/Berlin`. It takes the place of `offset`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time_zone: Option<String>,
 }
 
 /// The answer to a query with `group`.
@@ -70,6 +73,12 @@ impl Grouping {
     #[must_use]
     pub fn offset(self, offset: &str) -> Self {
         Self { offset: Some(offset.to_owned()), ..self }
+    }
+
+    /// Counts days and hours in a zone of the IANA database, such as `Europe/Berlin`, with its summer time.
+    #[must_use]
+    pub fn time_zone(self, name: &str) -> Self {
+        Self { time_zone: Some(name.to_owned()), ..self }
     }
 
     /// Adds the number of documents, or of list elements, under a name.

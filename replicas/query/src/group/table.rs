@@ -89,10 +89,10 @@ impl GroupTable {
             read(path, value);
             let is_kept = match column.function {
                 Function::ByPeriod(characters) => {
-                    let date = order::text(value).and_then(|time| self.aggregation.date(&time));
+                    let period = order::text(value).and_then(|time| self.aggregation.period(&time, characters));
                     value.clear();
-                    match date {
-                        Some(date) => order::push_text(value, &date[..characters], false),
+                    match period {
+                        Some(period) => order::push_text(value, &period, false),
                         None => order::push(value, Json::NULL, false),
                     }
                     true

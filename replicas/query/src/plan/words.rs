@@ -6,7 +6,8 @@ use super::Plan;
 use crate::limits::{ENTRIES_BYTES_MAX, INTERSECTED_TERMS_MAX};
 use crate::path::Path;
 use crate::query::Compiled;
-use crate::search::{Term, tagged};
+use crate::search::tagged;
+use crate::words::compounds::{Extent, Pattern, Term};
 use crate::{Index, KeyRange, order};
 
 #[derive(Debug, Clone)]
@@ -44,7 +45,7 @@ impl Plan {
         let mut terms: Vec<_> = search.terms.iter().rev().collect();
         if words.intersects {
             // Long words tend to be rare.
-            terms.sort_by_key(|term| Reverse(term.word.len()));
+            terms.sort_by_key(|term| Reverse(term.own.word.len()));
         }
         terms.truncate(if words.intersects { INTERSECTED_TERMS_MAX } else { 1 });
         // Only with one term is the relevance of a document among its entries.
@@ -54,17 +55,18 @@ impl Plan {
             .filter(|_| self.ordered > 0 && search.terms.len() == 1)
             .map(|it| it.position.as_slice());
         let prefixes = self.prefixes(query, index);
-        let of_term = |term| prefixes.iter().flat_map(|prefix| words.ranges(prefix, term, after)).collect();
+        let of_pattern = |pattern| prefixes.iter().flat_map(move |prefix| words.ranges(prefix, pattern, after));
+        let of_term = |term| Term::patterns(term).flat_map(of_pattern).collect();
         terms.into_iter().map(of_term).collect()
     }
 }
 
 impl WordPlan {
-    fn ranges(&self, prefix: &[u8], term: &Term, after: Option<&[u8]>) -> Vec<KeyRange> {
+    fn ranges(&self, prefix: &[u8], pattern: &Pattern, after: Option<&[u8]>) -> Vec<KeyRange> {
         let ranges = self.fields.iter().enumerate().filter_map(|(rank, field)| {
             let mut start = prefix.to_vec();
-            order::push_text(&mut start, &tagged(*field, &term.word), false);
-            let mut range = KeyRange::with_prefix(&start[..start.len() - usize::from(term.is_prefix)]);
+            order::push_text(&mut start, &tagged(*field, &pattern.word), false);
+            let mut range = KeyRange::with_prefix(&start[..start.len() - usize::from(pattern.extent != Extent::Whole)]);
             match after {
                 Some([_, digit, ..]) if *digit > encoded_digit(rank) => return None,
                 Some([kind, digit, rest @ ..]) if *digit == encoded_digit(rank) => {

@@ -7,10 +7,13 @@ use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 use serde_json::json;
 use siphasher::sip::SipHasher24;
+use skerry_model::problem::ProblemKind;
 
 use super::{collection, index, key, page, query, view};
+use crate::limits::EXAMINED_ROWS_MAX;
 use crate::testing::MemoryCollection;
-use crate::{Find, Index, words};
+use crate::words::compounds;
+use crate::{Execution, Find, Index, compat};
 
 const WORDS: &str = "$words(b),$words(a)";
 
@@ -19,7 +22,7 @@ fn numbers(collection: &mut MemoryCollection, find: &Find) -> Vec<usize> {
 }
 
 #[test]
-fn case_and_accents_are_ignored_in_every_script() {
+fn a_text_is_found_as_people_type_it() {
     for (stored, finding, missing) in [
         ("ÖLTANK-Straße", &["öltank", "o\u{308}l", "strasse oltank", " "][..], &["tank", "ol strasse", "*"][..]),
         ("Łódź İstanbul l’eau", &["lodz", "ıstanbul", "eau", "\"l'e*"], &["lodz OR"]),
@@ -32,6 +35,29 @@ fn case_and_accents_are_ignored_in_every_script() {
         ("1½ 20℃ ℹ️Info Hawaiʻi", &["1 1/2", "20°C", "info hawaii"], &["11"]),
         ("oil\u{200b}pump น้ำ\u{200b}เสีย", &["pump oil", "น้ำเสีย"], &["oilp"]),
         ("τῷ λόγῳ کتاب ١٢٣", &["τω λογω", "كتاب 123"], &["124"]),
+        ("वडा ४२, ৭ ๓ 𑛜", &["42", "४२", "৪২ 7 3 2"], &["24"]),
+        (
+            "보일러를 교체했습니다",
+            &["보일러 교체", "보일러를", "ㅂ", "봉", "보이", "보일", "보일ㄹ"],
+            &["봉 교체", "보이 교체", "일러"],
+        ),
+        ("삼성TV 사과 달걀", &["TV", "삼성 tv", "삼성TV", "삭", "사고", "닭"], &["사가", "닭 사과"]),
+        (
+            "山田 太郎、ヤマダ・コーヒー",
+            &["山田太郎", "山田 太郎", "やまだ", "こーひー", "ヤマダコーヒー"],
+            &["山太", "郎や", "やまた"],
+        ),
+        ("Drill 5.3 mm, 3-5 pcs", &["5.3", "5,3 mm", "5.", "3-5 pcs"], &["3.5", "53", "35"]),
+        ("3.5mm jack M8x1.25", &["3.5 jack", "3.5 mm", "3.5mm jack", "1.25", "m8x1.25 jack"], &["5.3", "25.1"]),
+        ("due 3.4.2026", &["3.4.2026", "3.4", "2026 due"], &["4.3"]),
+        (
+            "AB-1234 O’Brien 555-0100",
+            &["ab1234", "ab-12", "1234 ab", "obrien o'brien", "5550100"],
+            &["ab1235", "ab12 o"],
+        ),
+        ("AB1234 OBrien", &["AB-1234 obrien", "ab-12", "o'bri"], &["ab-13", "ab-12 obrien"]),
+        (&format!("skerry-file:{}:4", "a".repeat(64)), &[], &["fil", "skerry", "4", "a"]),
+        ("skerry-file: a manual", &["fil", "manual"], &[]),
     ] {
         for indexes in [&[][..], &[WORDS]] {
             let mut one = collection(indexes, [json!({"a": [stored]})]);
@@ -49,11 +75,16 @@ fn case_and_accents_are_ignored_in_every_script() {
 /// Stored entries depend on this.
 #[test]
 fn the_words_of_each_character_never_change() {
-    let mut all = SipHasher24::new();
-    for character in ('\0'..'\u{32400}').chain('\u{e0000}'..'\u{e0200}') {
-        words::split(&format!("a{character}b"), &mut |word, _| all.write(&[word.as_bytes(), b" "].concat()));
-    }
-    assert_eq!(all.finish(), 17_515_119_729_141_854_230);
+    let digest = |split: fn(&str, &mut dyn FnMut(&str)), [before, behind]: [&str; 2]| {
+        let mut all = SipHasher24::new();
+        for character in ('\0'..'\u{32400}').chain('\u{e0000}'..'\u{e0200}') {
+            split(&format!("{before}{character}{behind}"), &mut |word| all.write(&[word.as_bytes(), b" "].concat()));
+        }
+        all.finish()
+    };
+    assert_eq!(digest(compat::for_each_word, ["a", "b"]), 17_515_119_729_141_854_230);
+    assert_eq!(digest(compounds::for_each_word, ["a", "b"]), 4_948_644_272_300_546_513);
+    assert_eq!(digest(compounds::for_each_word, ["東 京123", "4"]), 13_857_044_429_844_192_841);
     assert_eq!(index(WORDS).unwrap().entries(&key("k"), &view(&json!({"a": "Ä a"}))), [b"\x01\x032b\0\x03l\0"]);
 }
 
@@ -75,6 +106,19 @@ fn a_search_reads_few_documents() {
         assert_eq!(answer.into_page().unwrap().documents.len(), found);
         assert!(examined <= rows_max, "{examined} rows for {text}");
     }
+}
+
+#[test]
+fn a_search_whose_index_is_not_ready_reads_any_number_of_documents() {
+    let mut all = collection(&[], (0..=EXAMINED_ROWS_MAX + 1).map(|n| json!({"a": format!("AB-{n}")})));
+    let search = query(&Find::all().search("ab100001", ["a"])).unwrap();
+    let mut run = |awaited: &str| {
+        let mut execution = Execution::new(&search, &[], 2).awaiting(vec![index(awaited).unwrap()]);
+        while !execution.step(&mut all)? {}
+        execution.finish(true, None).into_page().map(|page| page.documents.len())
+    };
+    assert_eq!(run(WORDS), Ok(1));
+    assert_eq!(run("$words(b)").unwrap_err().kind, ProblemKind::QueryTooCostly);
 }
 
 #[test]
@@ -112,7 +156,8 @@ fn a_regular_expression_ignores_the_case_of_all_letters() {
 }
 
 fn text() -> impl Strategy<Value = String> {
-    vec(select(vec!["a", "ab", "Äc", "b", "ba", "東", "東京"]), 0..4).prop_map(|words| words.join(" "))
+    vec(select(vec!["a", "ab", "Äc", "b", "ba", "東", "東京", "a-b", "b'a-b", "1.2", "2", "보", "봉", "보일"]), 0..4)
+        .prop_map(|words| words.join(" "))
 }
 
 proptest! {

@@ -11,7 +11,7 @@ use skerry_channel::rights::{AnyRight, BadAnyRight, Right, Rights};
 use skerry_channel::selection::{Scope, placeholder};
 use skerry_channel::subscription::Entry;
 use skerry_channel::user::UserJwt;
-use skerry_query::Selector;
+use skerry_query::{Selector, ValueType};
 
 use crate::access::limits::CLAIM_BYTES_MAX;
 
@@ -50,6 +50,16 @@ pub(super) fn text<'a>(name: &str, value: &'a Value) -> Result<&'a str, String> 
     })
 }
 
+/// Providers often send numbers and booleans as strings, so a selector for one of these takes both forms.
+fn typed_text(name: &str, value: &Value, kind: ValueType) -> Result<String, String> {
+    let written = match value {
+        Value::Number(_) | Value::Bool(_) if kind != ValueType::String => value.to_string(),
+        _ => text(name, value)?.to_owned(),
+    };
+    let wrong = || format!("its claim {name} must be {}", kind.description());
+    kind.read(&written).map(|_| written).ok_or_else(wrong)
+}
+
 /// A claim by its literal name, or else by a path with dots. A name can be a URL, so each dot may be a step.
 fn claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
     let nested = |(at, _)| claim(claims.get(&name[..at])?, &name[at + 1..]);
@@ -84,6 +94,7 @@ fn parse_prefix(prefix: &str) -> Option<(&str, Vec<(&str, &str)>)> {
 }
 
 pub(super) fn check_templates(may: &Rights) -> Result<(), String> {
+    may.check_selectors().map_err(|error| error.to_string())?;
     for right in may.list() {
         if *right == AnyRight::from(Right::Peer) {
             return Err("users cannot have the right peer: link clusters with a token".to_owned());
@@ -114,9 +125,9 @@ struct Filler<'a> {
     notes: Vec<String>,
 }
 
-impl<'a> Filler<'a> {
+impl Filler<'_> {
     /// A value that cannot be used costs only its own right.
-    fn texts(&mut self, name: &str) -> Result<Vec<&'a str>, String> {
+    fn texts(&mut self, name: &str, kind: ValueType) -> Result<Vec<String>, String> {
         let found = claim(self.claims, name);
         // Entra ID leaves out more than 200 groups. Without them, edges would drop their documents.
         let is_cut =
@@ -130,7 +141,7 @@ impl<'a> Filler<'a> {
         }
         let mut texts = Vec::new();
         for value in found {
-            match text(name, value) {
+            match typed_text(name, value, kind) {
                 Ok(text) => texts.push(text),
                 Err(reason) => self.notes.push(format!("{} is skipped: {reason}", shown(value))),
             }
@@ -141,7 +152,7 @@ impl<'a> Filler<'a> {
     /// One right for each combination of values.
     fn fill(&mut self, template: &AnyRight) -> Result<Vec<AnyRight>, String> {
         if let Some(name) = template.role().and_then(placeholder) {
-            let roles = self.texts(name)?.into_iter().map(AnyRight::of_role).collect();
+            let roles = self.texts(name, ValueType::String)?.iter().map(|role| AnyRight::of_role(role)).collect();
             return Ok(self.usable(roles));
         }
         let Some(Scope { entry, selector }) = template.scope() else { return Ok(vec![template.clone()]) };
@@ -149,13 +160,13 @@ impl<'a> Filler<'a> {
         let mut filled = vec![(start.to_owned(), Vec::new())];
         for (name, rest) in claims {
             let add = |(prefix, _): &mut Filled, value: &str| prefix.extend([&*segment(value), rest]);
-            filled = combine(&filled, name, &self.texts(name)?, add)?;
+            filled = combine(&filled, name, &self.texts(name, ValueType::String)?, add)?;
         }
         for (field, value) in selector.pairs() {
             let add = |(_, pairs): &mut Filled, value: &str| pairs.push((field.clone(), value.to_owned()));
             filled = match placeholder(&value) {
-                Some(name) => combine(&filled, name, &self.texts(name)?, add)?,
-                None => combine(&filled, &field, &[&value], add)?,
+                Some(name) => combine(&filled, name, &self.texts(name, ValueType::of_field(&field).0)?, add)?,
+                None => combine(&filled, &field, &[value], add)?,
             };
         }
         let mut rights = Vec::new();
@@ -180,7 +191,7 @@ type Filled = (String, Vec<(String, String)>);
 fn combine(
     filled: &[Filled],
     name: &str,
-    values: &[&str],
+    values: &[String],
     add: impl Fn(&mut Filled, &str),
 ) -> Result<Vec<Filled>, String> {
     if filled.len() * values.len() > RIGHTS_MAX {
@@ -251,6 +262,15 @@ mod tests {
         let groups = json!({ "sub": "ann", "groups": Vec::from_iter((0..200).map(|group| group.to_string())) });
         assert_eq!(rights(&may("read:a:t={groups} read:b write:c/{sub}/"), &groups).unwrap().list().len(), 202);
         assert!(check_templates(&may("read:a:t=team-{teams}")).is_err());
+    }
+
+    #[test]
+    fn a_claim_fills_a_selector_of_its_own_type_only() {
+        let claims = json!({ "shops": [7, "8", "x", "{shops}", true, 9_007_199_254_740_993_u64], "staff": true });
+        check("read:a:$number(shop)={shops}", claims.clone(), "read:a:$number(shop)=7 read:a:$number(shop)=8");
+        check("read:a:$boolean(internal)={staff}", claims, "read:a:$boolean(internal)=true");
+        check("read:a:shop={shop}", json!({ "shop": 7 }), "");
+        assert!(check_templates(&may("read:a:owner!={sub}")).unwrap_err().contains("its only operator"));
     }
 
     #[test]

@@ -58,9 +58,16 @@ impl QueryReader {
         let states: Vec<_> =
             moments.iter().map(ShardMoment::index_states).collect::<Result<_, _>>().map_err(unreadable)?;
         let is_ready = |id| states.iter().all(|states| states.get(&id).is_some_and(|it| it.phase == IndexPhase::Ready));
-        let (ready, indexes): (Vec<_>, Vec<_>) =
-            declared.iter().filter(|it| is_ready(it.id)).map(|it| (it.id, it.index.clone())).unzip();
-        let (mut execution, mut phase) = (Execution::on_snapshot(&query, &indexes, moments.len()), Phase::Scanning);
+        let (usable, awaited): (Vec<_>, Vec<_>) =
+            declared.iter().partition(|it| is_ready(it.id) && !it.index.has_outdated_words());
+        let (ready, indexes): (Vec<_>, Vec<_>) = usable.iter().map(|it| (it.id, it.index.clone())).unzip();
+        let shards = moments.len();
+        let plan = |indexes: &[_]| {
+            Execution::on_snapshot(&query, indexes, shards)
+                .awaiting(awaited.iter().map(|it| it.index.clone()).collect())
+        };
+        let mut execution = plan(&indexes);
+        let mut phase = Phase::Scanning;
         if query.aggregates() {
             let keys = |(at, range): (usize, skerry_query::KeyRange)| {
                 KeyRange::new(index::entry_key(ready[at], &range.start)..index::entry_key(ready[at], &range.end))
@@ -69,7 +76,7 @@ impl QueryReader {
             if !entries.is_empty() && moments.iter_mut().all(|moment| moment.freeze(&entries)) {
                 phase = Phase::Merging(0);
             } else {
-                execution = Execution::on_snapshot(&query, &[], moments.len());
+                execution = plan(&[]);
             }
         }
         Ok(Self { query, execution, source: Shards { moments, states, ready }, phase, merged: (0, 0) })

@@ -268,13 +268,35 @@ impl Catalog {
     fn set_indexes(&mut self, name: &CollectionName, revision: u64, definitions: &[IndexDefinition]) {
         let Some(Collection { indexes, .. }) = self.collections.get_mut(name) else { return };
         let declare = |definition: &IndexDefinition| {
-            indexes.declared.iter().find(|known| known.index.definition() == definition).cloned().or_else(|| {
-                self.last_index = IndexId(self.last_index.0.checked_add(1)?);
-                Some(DeclaredIndex { id: self.last_index, index: Index::new(definition).ok()? })
-            })
+            indexes
+                .declared
+                .iter()
+                .find(|known| known.index.definition() == definition)
+                .cloned()
+                .or_else(|| DeclaredIndex::next(&mut self.last_index, definition, self.format))
         };
         let declared = definitions.iter().filter_map(declare).collect();
         *indexes = Indexes { revision, declared };
+    }
+
+    /// Once all nodes have the current words, each older word index gets a new id. So the shards drop its rows and build it again.
+    pub(super) fn raise_format(&mut self, format: Format) {
+        self.format = self.format.max(format);
+        let all = self.collections.values_mut().flat_map(|known| &mut known.indexes.declared);
+        for declared in all.filter(|declared| self.format >= Format::CUSTODY && declared.index.has_outdated_words()) {
+            if let Some(next) = DeclaredIndex::next(&mut self.last_index, declared.index.definition(), self.format) {
+                *declared = next;
+            }
+        }
+    }
+}
+
+impl DeclaredIndex {
+    /// Takes the id after `last`.
+    fn next(last: &mut IndexId, definition: &IndexDefinition, format: Format) -> Option<Self> {
+        *last = IndexId(last.0.checked_add(1)?);
+        let index = Index::new(definition).ok()?;
+        Some(Self { id: *last, index: if format >= Format::CUSTODY { index } else { index.with_outdated_words() } })
     }
 }
 
@@ -285,14 +307,21 @@ fn definition_bytes(definition: &IndexDefinition) -> usize {
 
 impl Serialize for DeclaredIndex {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        (self.id, self.index.definition()).serialize(serializer)
+        match self.index.has_current_words() {
+            true => (self.id, self.index.definition(), true).serialize(serializer),
+            false => (self.id, self.index.definition()).serialize(serializer),
+        }
     }
 }
 
 impl<'de> Deserialize<'de> for DeclaredIndex {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (id, definition) = <(IndexId, IndexDefinition)>::deserialize(deserializer)?;
-        Ok(Self { id, index: Index::new(&definition).map_err(de::Error::custom)? })
+        #[derive(Deserialize)]
+        struct Stored(IndexId, IndexDefinition, #[serde(default)] bool);
+
+        let Stored(id, definition, has_current_words) = Stored::deserialize(deserializer)?;
+        let index = Index::new(&definition).map_err(de::Error::custom)?;
+        Ok(Self { id, index: if has_current_words { index } else { index.with_outdated_words() } })
     }
 }
 
@@ -354,6 +383,22 @@ mod tests {
         let catalog = steps.iter().fold(cluster(1, Format::QUERIES), |catalog, step| catalog.after(step));
         assert_eq!(listed(&catalog), [("a", 3), ("b", 2)]);
         assert_eq!(keys::catalog::decode(&keys::catalog::encode(&catalog)).unwrap(), catalog);
+    }
+
+    #[test]
+    fn an_upgrade_builds_only_the_word_indexes_again() {
+        let outdated = |catalog: &Catalog| {
+            let stored = keys::catalog::decode(&keys::catalog::encode(catalog)).unwrap();
+            Vec::from_iter(
+                stored.collection(&orders()).unwrap().indexes.all().iter().map(|it| it.index.has_outdated_words()),
+            )
+        };
+        let steps = [create("a", "$words(x)"), create("b", "$folded(x)")];
+        let before = steps.iter().fold(cluster(1, Format::SELECTORS), |catalog, step| catalog.after(step));
+        assert_eq!(outdated(&before), [true, false]);
+        let after = before.after(&CatalogStep::RaiseFormat(Format::CUSTODY)).after(&create("c", "$words(y)"));
+        assert_eq!(listed(&after), [("a", 3), ("b", 2), ("c", 4)]);
+        assert_eq!(outdated(&after), [false; 3]);
     }
 
     #[test]

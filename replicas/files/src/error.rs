@@ -6,7 +6,7 @@ use std::io;
 use skerry_model::{document, ids};
 
 use crate::Separator;
-use crate::limits::{COLUMNS_MAX, RECORD_BYTES_MAX, SHOWN_CHARS_MAX, SHOWN_MAX, TOTALS_MAX};
+use crate::limits::{COLUMNS_MAX, INLINE_BYTES_MAX, RECORD_BYTES_MAX, SHOWN_CHARS_MAX, SHOWN_MAX, TOTALS_MAX};
 
 /// Why a file is not read any further.
 #[derive(Debug, thiserror::Error)]
@@ -66,7 +66,7 @@ pub enum Error {
 /// Why a row or a JSON value is not a document.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
-    #[error("longer than {RECORD_BYTES_MAX} bytes, the limit")]
+    #[error("longer than {RECORD_BYTES_MAX} bytes, the limit; the inline attachments of CouchDB may add {} MiB", INLINE_BYTES_MAX >> 20)]
     TooLong,
     #[error("more than {COLUMNS_MAX} columns, the limit")]
     TooWide,

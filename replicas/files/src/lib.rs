@@ -26,6 +26,10 @@ pub use self::error::{Error, RecordError};
 pub use self::input::Input;
 pub use self::json::json_text;
 pub use self::options::{ColumnType, DecimalMark, Format, Keys, Options, Separator, TableOptions};
+#[doc(hidden)]
+pub use self::read::read_into;
 pub use self::read::{Document, Event, Record, Sink, read};
 pub use self::repeats::{Repeat, RepeatFinder, Repeats};
 pub use self::table::writer::CsvWriter;
+#[doc(hidden)]
+pub use self::table::{ExistingFields, spelling_among};

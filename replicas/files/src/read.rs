@@ -10,7 +10,7 @@ use crate::input::{Input, Pass, Source};
 use crate::json::JsonReader;
 use crate::limits::{KEY_DIGEST_DIGITS, KEY_NUMBER_DIGITS, LINE_WARNINGS_MAX};
 use crate::scanner::Scanner;
-use crate::table::TableReader;
+use crate::table::{ExistingFields, TableReader};
 use crate::{Error, Format, Keys, Options, RecordError, TableOptions, encoding, format};
 
 /// The fields of a document.
@@ -107,6 +107,12 @@ pub(crate) trait Reader {
 /// # Errors
 /// [`Error`] if the file as a whole is damaged or doubtful.
 pub fn read(input: Input, options: &Options, sink: Sink<'_>) -> Result<(), Error> {
+    read_into(input, options, &ExistingFields::default(), sink)
+}
+
+/// Like [`read()`], for a collection whose fields keep their names and types.
+#[doc(hidden)]
+pub fn read_into(input: Input, options: &Options, existing: &ExistingFields, sink: Sink<'_>) -> Result<(), Error> {
     let mut source = Source::new(input, options.encoding, sink)?;
     if source.text(Pass::Early)?.skip_space()?.is_none() {
         return Ok(sink(Event::Warning("the input is empty".to_owned()))?);
@@ -115,7 +121,7 @@ pub fn read(input: Input, options: &Options, sink: Sink<'_>) -> Result<(), Error
     // The checksum of gzip is at its end, and damaged bytes must not become documents.
     let needs_digest = options.keys == Keys::Generated(None);
     let digest = if needs_digest || source.is_gzip { digest(&mut source, options)? } else { String::new() };
-    let reader = reader(&mut source, format, options)?;
+    let reader = reader(&mut source, format, options, existing)?;
     let ((layout, details), encoding) = (reader.describe(), source.encoding.unwrap_or_default().name());
     sink(Event::Note(format!("reading {layout}, {encoding}{}", if source.is_gzip { ", gzip" } else { "" })))?;
     details.into_iter().try_for_each(sink)?;
@@ -132,7 +138,12 @@ pub fn read(input: Input, options: &Options, sink: Sink<'_>) -> Result<(), Error
     reader.read(source.text(Pass::Last)?, &mut Emitter { sink, prefix: &prefix, records: 0, losses: [0; 2] })
 }
 
-fn reader<'a>(source: &mut Source<'_>, format: Format, options: &'a Options) -> Result<Box<dyn Reader + 'a>, Error> {
+fn reader<'a>(
+    source: &mut Source<'_>,
+    format: Format,
+    options: &'a Options,
+    existing: &ExistingFields,
+) -> Result<Box<dyn Reader + 'a>, Error> {
     if format != Format::Csv {
         if options.table != TableOptions::default() {
             return Err(Error::NeedlessOptions { format: "JSON", options: "the options for tables" });
@@ -148,7 +159,7 @@ fn reader<'a>(source: &mut Source<'_>, format: Format, options: &'a Options) -> 
         let text = format!("the file is not UTF-8; {} gives {word}. If that is wrong, add --encoding", encoding.name());
         (source.sink)(Event::Warning(text))?;
     }
-    Ok(Box::new(TableReader::recognize(source, options)?))
+    Ok(Box::new(TableReader::recognize(source, options, existing)?))
 }
 
 /// The same content gets the same keys, so an import can be repeated. Another list of the same file gets other keys.

@@ -1,6 +1,7 @@
 //! An object around the list of documents, such as `{"count": 2, "items": […]}`.
 
 use serde_json::Value;
+use skerry_model::document;
 
 use super::frame::{Parsed, Visit, each_item, expect, skip_value, take_value, unexpected};
 use crate::error::listed;
@@ -64,7 +65,7 @@ fn has_further_line(text: &mut Scanner<'_>) -> Result<bool, Error> {
 pub(super) fn each_listed(text: &mut Scanner<'_>, list: &str, visit: Visit<'_>) -> Result<(), Error> {
     let (line, mut is_found) = (text.line, false);
     each_leaf(text, &mut Vec::new(), &mut |text, path| {
-        if path.join(".") != list || text.peek(0)? != Some(b'[') {
+        if (path.join(".") != list && document::pointer(path) != list) || text.peek(0)? != Some(b'[') {
             return skip_value(text);
         }
         is_found = true;

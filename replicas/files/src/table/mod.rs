@@ -3,6 +3,7 @@
 
 mod columns;
 mod escape;
+mod existing;
 mod header;
 mod rows;
 mod totals;
@@ -16,6 +17,8 @@ use skerry_model::document;
 
 use self::columns::Column;
 pub(crate) use self::escape::KEY_COLUMN;
+use self::existing::FieldType;
+pub use self::existing::{ExistingFields, spelling_among};
 use self::header::Header;
 use self::rows::Row;
 use self::totals::{RowKind, Totals};
@@ -41,6 +44,8 @@ pub(crate) struct TableReader<'a> {
     first_field: usize,
     /// Whether [`writer::CsvWriter`] has written the table.
     is_export: bool,
+    /// Whether the cells of a column without a given type stay texts.
+    defers_types: bool,
     total_lines: BTreeSet<u64>,
     /// The columns that have values, with their types.
     summary: Vec<String>,
@@ -48,17 +53,16 @@ pub(crate) struct TableReader<'a> {
 }
 
 impl<'a> TableReader<'a> {
-    pub(crate) fn recognize(source: &mut Source<'_>, all: &'a Options) -> Result<Self, Error> {
+    pub(crate) fn recognize(
+        source: &mut Source<'_>,
+        all: &'a Options,
+        existing: &ExistingFields,
+    ) -> Result<Self, Error> {
         let (header, options) = (Header::recognize(source, all)?, &all.table);
         let is_export = header.row.as_ref().is_some_and(header::is_of_export);
         let first_field = usize::from(is_export && all.keys == Keys::Exported);
         let headings = header.row.as_ref().filter(|_| options.columns.is_empty());
         let mut columns = columns::named(headings.map_or(&options.columns, |row| &row.cells), is_export, first_field);
-        if !is_export {
-            for column in &mut columns {
-                column.kind = all.field_types.get(&column.name).copied();
-            }
-        }
         for (name, kind) in &options.types {
             let at = columns::find(&columns, name, "--type")?;
             columns[at].kind = Some(*kind);
@@ -76,14 +80,45 @@ impl<'a> TableReader<'a> {
             let is_typed = options.types.iter().any(|(name, _)| name.eq_ignore_ascii_case(&column.name));
             column.has_codes = !is_typed && (key_column == Some(at) || types::names_codes(&column.name));
         }
-        let (total_lines, summary, mut warnings) = (BTreeSet::new(), Vec::new(), Vec::new());
+        let mut warnings = Vec::new();
+        if !is_export {
+            warnings =
+                columns::adopt_names(&mut columns, &Vec::from_iter(existing.names().chain(all.field_types.keys())));
+            for column in &mut columns {
+                column.kind = column.kind.or(all.field_types.get(&column.name).copied());
+                column.is_given = column.kind.is_some();
+                let known = existing.type_of(&column.name);
+                column.existing = known.filter(|_| !column.is_given);
+                if let Some((given, known)) = column.kind.zip(known.map(FieldType::column_type))
+                    && ![known, ColumnType::Json].contains(&given)
+                {
+                    let name = shown(&column.name);
+                    warnings.push(format!(
+                        "the field {name} changes its type from {} to {}",
+                        known.name(),
+                        given.name()
+                    ));
+                }
+            }
+        }
         warnings.extend(header.title.iter().map(|title| {
             format!("skipped the title above the header in line {}: {}", header.line, listed(title.filled()))
         }));
-        let mut table =
-            Self { options, header, columns, key_column, first_field, is_export, total_lines, summary, warnings };
+        let mut table = Self {
+            options,
+            header,
+            columns,
+            key_column,
+            first_field,
+            is_export,
+            defers_types: existing.is_for_patches(),
+            total_lines: BTreeSet::new(),
+            summary: Vec::new(),
+            warnings,
+        };
         let profiles = table.survey(source.text(Pass::Early)?)?;
         table.choose_types(&profiles);
+        existing.defer(table.columns.iter().filter(|column| !column.is_given).cloned());
         Ok(table)
     }
 
@@ -207,8 +242,16 @@ impl<'a> TableReader<'a> {
             });
             let kind = *column.kind.get_or_insert_with(|| {
                 let (kind, warning) = profile.choose(&column.name, column.mark);
-                self.warnings.extend(warning.filter(|_| !self.is_export));
-                kind
+                let Some(existing) = column.existing.map(FieldType::column_type) else {
+                    self.warnings.extend(warning.filter(|_| !self.is_export));
+                    return kind;
+                };
+                if existing == ColumnType::Text && kind != existing {
+                    let name = shown(&column.name);
+                    self.warnings
+                        .push(format!("the column {name} stays text, as in the collection; --type changes that"));
+                }
+                existing
             });
             if !profile.is_empty() {
                 let has_comma =
@@ -224,7 +267,7 @@ impl<'a> TableReader<'a> {
                         shown(&column.name)
                     ));
                 }
-                if column.name != column.heading {
+                if column.is_numbered {
                     self.warnings
                         .push(format!("a column with an empty or repeated name becomes {}", shown(&column.name)));
                 }
@@ -245,7 +288,12 @@ impl<'a> TableReader<'a> {
         let mut fields = Document::new();
         for (column, cell) in self.columns.iter().zip(row.cells).skip(self.first_field) {
             if !self.is_empty(&cell) {
-                fields.insert(column.name.clone(), column.value(cell, self.is_export)?);
+                let value = match column.is_given {
+                    true => column.value(cell, self.is_export)?,
+                    false if self.defers_types => cell.into(),
+                    false => column.value_like(cell, column.existing)?,
+                };
+                fields.insert(column.name.clone(), value);
             }
         }
         Ok((key, document::check(Value::Object(fields))?))

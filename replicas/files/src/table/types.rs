@@ -41,6 +41,22 @@ pub(super) fn boolean(cell: &str) -> Option<bool> {
     [("true", true), ("false", false)].into_iter().find(|(word, _)| cell.eq_ignore_ascii_case(word)).map(|(_, is)| is)
 }
 
+/// For a column that is known to have booleans. Spreadsheets save them in the user's language.
+pub(super) fn any_boolean(cell: &str) -> Option<bool> {
+    const WORDS: [[&str; 2]; 8] = [
+        ["1", "0"],
+        ["yes", "no"],
+        ["wahr", "falsch"],
+        ["vrai", "faux"],
+        ["verdadero", "falso"],
+        ["verdadeiro", "falso"],
+        ["vero", "falso"],
+        ["waar", "onwaar"],
+    ];
+    let position = |words: &[&str; 2]| words.iter().position(|word| cell.eq_ignore_ascii_case(word));
+    boolean(cell).or_else(|| Some(WORDS.iter().find_map(position)? == 0))
+}
+
 /// A summary of the cells of a column that are not empty.
 #[derive(Clone, Default)]
 pub(super) struct Profile {

@@ -53,6 +53,8 @@ mod hostile;
 #[cfg(test)]
 mod indexes;
 #[cfg(test)]
+mod input;
+#[cfg(test)]
 mod keys;
 #[cfg(test)]
 mod ledger;

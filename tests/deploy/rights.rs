@@ -22,7 +22,7 @@ GET    /console/page                                    any
 POST   /console/action                                  any
 GET    /console/events                                  any
 GET    /metrics                                         monitor
-GET    /v1/collections                                  read
+GET    /v1/collections                                  some
 GET    /v1/collections/items                            read:items
 GET    /v1/collections/items/documents                  read:items
 GET    /v1/collections/items/documents?prefix=a         read:items/a
@@ -307,6 +307,16 @@ fn every_route_of_an_edge_asks_for_the_right_it_needs() {
         edge.operator(&["token", "revoke", "tester"]).unwrap();
         check_refused(&guarded, server, Some(&token));
     }
+}
+
+#[test]
+fn the_list_of_collections_has_only_those_that_the_rights_name() {
+    let guarded = Guarded::start();
+    guarded.operator(&["collection", "create", "hidden"]).unwrap();
+    let token = guarded.token("ann", "write:orders:assignee=ann");
+    let listed = guarded.send(guarded.request("GET", "/v1/collections", Some(&token)));
+    let names = Vec::from_iter(listed["collections"].as_array().unwrap().iter().map(|collection| &collection["name"]));
+    assert_eq!(names, ["orders"]);
 }
 
 /// Each push leaves a watermark for its name, even if all its changes are refused.

@@ -10,9 +10,11 @@ use jiff::Span;
 use serde::Serialize;
 use skerry_api::attachments::bodies::StoreStatus;
 use skerry_api::bodies::{ArchiveSpec, Backups, RestorePoint, RestorePoints};
+use skerry_api::cli::shell_word;
 use skerry_api::cli::{Output, Table, patiently, plain, utc};
 use skerry_api::client::{self, Client};
 use skerry_api::custody::{MadeBackup, Places};
+use skerry_api::duration::{self, BadDuration};
 use skerry_model::archive::WhenFull;
 use skerry_model::env::{Clock, SystemClock};
 use skerry_model::problem::ProblemKind;
@@ -22,7 +24,7 @@ use super::attachments::{await_copy, warn_of_lacking};
 use super::restore::copy::{self, Scratch};
 use super::restore::moment::MomentText;
 use super::restore::{self, Job, OnDamage, Source};
-use crate::archive::restore::{self as restored, FileUse, Restoration, Target};
+use crate::archive::restore::{self as restored, FileUse, PruneMode, Restoration, Target};
 
 const REPAIR: &str = "within a minute, a running cluster begins to repair its archive from the store of attachments. \
     For a single backup, run `skerry backup create` again";
@@ -116,12 +118,16 @@ pub(super) struct Prune {
     #[command(flatten)]
     source: Source,
     /// Every moment within this time can still be restored, for example 30d or 12h
-    #[arg(long, value_name = "TIME", value_parser = keep)]
+    #[arg(long, value_name = "DURATION", value_parser = keep)]
     keep: Span,
+    /// Delete nothing: count the backups and logs that are too old
+    #[arg(long)]
+    dry_run: bool,
 }
 
-fn keep(text: &str) -> Result<Span, &'static str> {
-    text.parse().map_err(|_| "use a time such as 30d or 12h")
+/// Days and months are those of the calendar, where the spelling allows it.
+fn keep(text: &str) -> Result<Span, BadDuration> {
+    text.parse().or_else(|_| duration::parse(text)?.try_into().map_err(|_| BadDuration))
 }
 
 #[derive(Debug, Subcommand)]
@@ -183,7 +189,7 @@ impl Backup {
                 warn_of_lacking("the backup", &backup.lacking, backup.lacking_count, output);
                 let text = |MadeBackup { backup, .. }: &MadeBackup| {
                     let (moment, scn) = (utc(backup.time), backup.scn.rsplit('.').next().unwrap_or_default());
-                    let restore = format!("skerry restore --from {to} --at {scn} --data FOLDER");
+                    let restore = format!("skerry restore --from {} --at {scn} --data FOLDER", shell_word(to));
                     format!("{to} has the cluster as of {moment}\nrestore it with: {restore}")
                 };
                 Ok(output.show(&backup, text)?)
@@ -200,8 +206,16 @@ impl Backup {
                 Ok(output.show(&backups, list)?)
             }
             Self::Verify(verify) => verify.run(client, output).await,
-            Self::Prune(Prune { source, keep }) => {
-                let deleted = patiently("deleting", restore::prune(source, client, *keep, output)).await?;
+            Self::Prune(Prune { source, keep, dry_run: true }) => {
+                let count =
+                    patiently("counting", restore::prune(source, client, *keep, PruneMode::Count, output)).await?;
+                Ok(output.would(&format!(
+                    "delete {count} objects of backups and logs, and the attachments that only they need"
+                ))?)
+            }
+            Self::Prune(Prune { source, keep, dry_run: false }) => {
+                let deleted =
+                    patiently("deleting", restore::prune(source, client, *keep, PruneMode::Delete, output)).await?;
                 let report = serde_json::json!({ "deleted": deleted });
                 Ok(output.show(&report, |_| format!("deleted {deleted} objects that no moment needs"))?)
             }

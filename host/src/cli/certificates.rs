@@ -15,6 +15,7 @@ use rcgen::{
 };
 use serde::Serialize;
 use skerry_api::cli::Output;
+use skerry_api::cli::{shell_word, values};
 use skerry_model::env::{Clock, SystemClock};
 
 const AUTHORITY: &str = "ca";
@@ -37,7 +38,7 @@ pub(super) struct Certificates {
     out: PathBuf,
     /// Number of days for which the certificates of nodes are valid. Apple devices refuse more than 825. A new authority
     /// is valid for at least ten years
-    #[arg(long, default_value_t = APPLE_DAYS_MAX, value_name = "DAYS", value_parser = clap::value_parser!(u64).range(1..=36_500))]
+    #[arg(long, default_value_t = APPLE_DAYS_MAX, value_name = "DAYS", value_parser = values::days::<u64>(36_500))]
     days: u64,
     /// Folder with the old authority. It signs a new authority, which is created in --out. Nodes can then get their new
     /// certificates one after another
@@ -229,7 +230,7 @@ fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
 fn told(made: &Made) -> String {
     let mut lines = Vec::new();
     for MadeNode { node, certificate, key } in &made.nodes {
-        let (authority, certificate, key) = (made.authority.display(), certificate.display(), key.display());
+        let [authority, certificate, key] = [&made.authority, certificate, key].map(|path| shell_word(path.display()));
         lines.push(format!(
             "node {node}: skerry serve --node-ca {authority} --node-cert {certificate} --node-key {key} …"
         ));

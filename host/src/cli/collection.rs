@@ -9,7 +9,7 @@ use futures::{StreamExt, TryStreamExt};
 use skerry_api::bodies::{self, CollectionSpec};
 use skerry_api::cli::transfer::bulk::{BulkChange, BulkMode};
 use skerry_api::cli::transfer::matches::Matches;
-use skerry_api::cli::{Output, Source, Table, complete, list_collections, patiently, short};
+use skerry_api::cli::{Output, Source, Table, complete, list_collections, patiently, short, values};
 use skerry_api::client::{self, Client};
 use skerry_api::lifecycle::{CollectionSize, ExpiryStatus};
 use skerry_api::rules::{RuleCandidate, RuleTrial};
@@ -104,7 +104,7 @@ pub(super) enum Collection {
         #[arg(add = complete::collections())]
         collections: Vec<CollectionName>,
     },
-    /// Delete all documents of a collection, and keep its settings
+    /// Delete all documents of a collection, and keep its settings. Asks first at a terminal
     #[command(after_help = "Example:\n  skerry collection empty drafts --dry-run")]
     Empty {
         /// Name of the collection
@@ -113,6 +113,9 @@ pub(super) enum Collection {
         /// Write nothing: count the documents, and show the first ones
         #[arg(long)]
         dry_run: bool,
+        /// Do not ask
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Copy a collection with its documents, policy, schema, write rule, indexes, expiry and reviewers
     #[command(after_help = "Example:\n  skerry collection copy orders orders-test")]
@@ -158,9 +161,9 @@ pub(super) struct Create {
     /// Initial content of every document: JSON, @FILE, or - for standard input
     #[arg(long, value_name = "JSON")]
     template: Option<Source>,
-    /// JSON Pointer of a text field in which concurrent edits merge by lines and words; repeat the option for each
+    /// A text field in which concurrent edits merge by lines and words, such as notes or /report/body; repeat the option for each
     /// field
-    #[arg(long, value_name = "POINTER")]
+    #[arg(long, value_name = "POINTER", value_parser = values::pointer)]
     text: Vec<String>,
     /// Write the decisions about conflicts back to the documents as ordinary changes. This ends the conflicts, and
     /// Automerge clients show the same content as the core
@@ -189,6 +192,8 @@ pub(super) enum Error {
     List(skerry_api::cli::Error),
     #[error("nothing was deleted: {name} has {documents}; use --yes to delete them without a question")]
     NotConfirmed { name: CollectionName, documents: String },
+    #[error("nothing was deleted")]
+    Declined,
     #[error("the template: {0}")]
     Source(#[from] skerry_api::cli::Error),
     #[error("the template: {0}")]
@@ -268,7 +273,10 @@ impl Collection {
             Self::Sizes { collections } => {
                 output.show(&patiently("counting", sizes(client, collections)).await?, |all| show_sizes(all))?
             }
-            Self::Empty { collection, dry_run } => {
+            Self::Empty { collection, dry_run, yes } => {
+                if !yes && !dry_run && is_declined(&format!("Delete all documents of {collection}?"))? {
+                    return Err(Error::Declined);
+                }
                 let emptied = BulkChange::Delete
                     .run(Matches { client, collection }, &serde_json::json!({}), BulkMode::of_user(*dry_run), output)
                     .await;
@@ -359,6 +367,14 @@ pub(super) fn is_confirmed(question: &str) -> io::Result<bool> {
     Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
+/// For a command that scripts may run without `--yes`: it asks only if a person sees the question and can answer.
+pub(super) fn is_declined(question: &str) -> io::Result<bool> {
+    Ok(io::stdin().is_terminal()
+        && io::stdout().is_terminal()
+        && io::stderr().is_terminal()
+        && !is_confirmed(question)?)
+}
+
 async fn sizes(client: &Client, names: &[CollectionName]) -> Result<Vec<CollectionSize>, client::Error> {
     let names = match names {
         [] => client.collections().await?.collections.into_iter().map(|known| known.name).collect(),
@@ -431,6 +447,12 @@ fn show(Shown { collection, rule, expiry, reviewers }: &Shown) -> String {
         let paused = expiry.paused.as_ref().map(|reason| format!("; paused, because {reason}"));
         let waiting = expiry.waiting.map(|count| format!("; {count} overdue, waiting for a person"));
         table.row([&"expiry", &(expiry::describe(rule) + &paused.or(waiting).unwrap_or_default())]);
+    }
+    if let Some(count) = expiry.skipped {
+        table.row([
+            &"warning",
+            &format!("the expiry skips {count} overdue, whose time is not in UTC: set it again to delete them"),
+        ]);
     }
     if let Some(role) = reviewers {
         table.row([&"reviewers", role]);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use futures::TryStreamExt as _;
 use serde_json::json;
+use skerry_api::cli::sample::{FieldUse, Sample};
 use skerry_api::cli::transfer::bulk::{count_example, counter};
 use skerry_api::cli::transfer::matches::Matches;
 use skerry_api::cli::{Output, complete, patiently};
@@ -13,6 +14,7 @@ use skerry_api::client::Client;
 use skerry_api::lifecycle::ExpiryRule;
 use skerry_model::CollectionName;
 use skerry_model::env::{Clock as _, SystemClock};
+use skerry_query::ExpiryTimes;
 
 use super::bulk::Error;
 
@@ -24,11 +26,11 @@ pub(super) struct SetExpiry {
     /// Name of the collection
     #[arg(add = complete::collections())]
     collection: CollectionName,
-    /// The field with a time in UTC, such as 2027-01-01T14:00:00Z. Documents with any other value stay
+    /// The field with a time in RFC 3339, such as 2027-01-01T14:00:00+01:00. Documents with any other value stay
     #[arg(long, value_name = "PATH")]
     field: String,
     /// How long a document stays after that time, such as 30d, 12h or 0s
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = skerry_api::duration::parse)]
     after: Duration,
     /// Also delete the documents about which a resolver has an open question, as a legal deadline may demand
     #[arg(long)]
@@ -46,16 +48,18 @@ impl SetExpiry {
             after_seconds: after.as_secs().saturating_add((after.subsec_nanos() > 0).into()),
             even_with_questions: *even_with_questions,
         };
+        Sample::take(client, collection).await.warn(field, FieldUse::Time, output);
         if !dry_run {
             patiently("changing", client.set_expiry(collection, Some(&rule))).await?;
             return Ok(output.show(&rule, |rule| format!("documents of {collection} are deleted {}", describe(rule)))?);
         }
+        output.note(&format!("documents of {collection} would be deleted {}", describe(&rule)));
         let (deadline, all) = (rule.at(SystemClock.now_ms())?, json!({}));
         let mut pages = pin!(Matches { client, collection }.pages(&all, Some(std::slice::from_ref(field))));
         let (bar, mut later, mut never) = (counter(), 0_u64, 0_u64);
         while let Some(page) = pages.try_next().await? {
             for found in page {
-                match deadline.has_passed(&found.view) {
+                match deadline.has_passed(&found.view, ExpiryTimes::AnyOffset) {
                     Some(true) => count_example(&bar, output, || format!("{}: {}", found.key, found.view)),
                     Some(false) => later += 1,
                     None => never += 1,
@@ -64,7 +68,7 @@ impl SetExpiry {
         }
         let now = bar.position();
         bar.finish_and_clear();
-        let text = format!("would delete {now} now and {later} later; {never} without a time in UTC would stay");
+        let text = format!("would delete {now} now and {later} later; {never} without a time would stay");
         Ok(output.show(&json!({ "would_delete": now, "later": later, "never": never }), |_| text)?)
     }
 }

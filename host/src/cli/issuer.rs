@@ -2,6 +2,7 @@
 
 use clap::Subcommand;
 use serde_json::json;
+use skerry_api::cli::sample::warn_of_selectors;
 use skerry_api::cli::{Error, Output, Table, patiently, plain};
 use skerry_api::client::Client;
 use skerry_api::issuers::IssuerSpec;
@@ -52,6 +53,7 @@ impl Issuer {
             Self::Add { name, issuer, jwks, audience, require, may } => {
                 let spec = IssuerRequest { issuer, jwks, audience: audience.unwrap_or_default(), may, require };
                 patiently("fetching keys", client.request_issuer(&name, &spec)).await?;
+                warn_of_selectors(client, spec.may.iter().filter_map(AnyRight::scope), output).await;
                 output.show(&json!({ "added": name }), |_| format!("the users of {name} can sign in"))?;
             }
             Self::List => output.show(&patiently("reading", client.all_issuers()).await?, table)?,

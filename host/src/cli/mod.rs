@@ -11,6 +11,7 @@ mod collection;
 mod console;
 mod dev;
 mod digest;
+mod dry_run;
 mod erase;
 mod expiry;
 mod history;
@@ -30,6 +31,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use skerry_api::bodies::Audit;
+use skerry_api::cli::help::{self, Group};
 use skerry_api::cli::{
     Conflicts, Delete, Find, Get, Put, Remote, Scan, Table, Watch, complete, config, fail, patiently, transfer, utc,
     without_options,
@@ -44,6 +46,16 @@ use crate::server::limits::STOP_TIMEOUT;
 /// and the nodes of `skerry dev` on the others.
 const DEFAULT_URLS: [&str; 4] =
     ["http://127.0.0.1:7400", "http://127.0.0.1:7401", "http://127.0.0.1:7402", "http://127.0.0.1:7403"];
+
+const GROUPS: [Group; 7] = [
+    ("documents", &["get", "put", "delete", "txn", "scan", "find", "watch", "history", "attach", "attachment"]),
+    ("many documents at once", &["import", "export", "bulk", "undo", "erase"]),
+    ("collections and conflicts", &["collection", "schema", "index", "plugin", "conflicts", "stranded"]),
+    ("clusters", &["dev", "serve", "status", "console", "cluster", "replica", "attachments", "bench"]),
+    ("backups and recovery", &["backup", "restore-point", "restore", "recover"]),
+    ("access", &["token", "issuer", "audit"]),
+    ("the shell", &["completions", "manual"]),
+];
 
 /// A distributed document database with a strong core and forgiving edges
 #[derive(Debug, Parser)]
@@ -109,7 +121,7 @@ enum Command {
     Schema(schema::Schema),
     #[command(subcommand, after_help = "Example:\n  skerry index list orders")]
     Index(index::IndexCommand),
-    /// Write, test, deploy and list plugins, which resolve conflicts between concurrent writes
+    /// Write, test, deploy and list plugins, which resolve conflicts or judge writes
     #[command(subcommand, after_help = "Example:\n  skerry plugin list")]
     Plugin(plugin::Plugin),
     /// List, show and settle conflicts between concurrent writes
@@ -121,7 +133,7 @@ enum Command {
     /// Name a moment to which the cluster can return
     #[command(subcommand, after_help = "Example:\n  skerry restore-point create before-import")]
     RestorePoint(backup::RestorePointCommand),
-    #[command(after_help = "Example:\n  skerry restore --collection items --at 14:02 --preview")]
+    #[command(after_help = "Example:\n  skerry restore --collection items --at 14:02 --dry-run")]
     Restore(restore::Restore),
     /// Show the state of the cluster, like `cluster status`
     #[command(after_help = "Example:\n  skerry status")]
@@ -196,6 +208,10 @@ enum Error {
     Restore(#[from] restore::Error),
     #[error(transparent)]
     Dev(#[from] Box<dev::Error>),
+    #[error("nothing was removed")]
+    Declined,
+    #[error("there is no {0}")]
+    Missing(String),
     #[error("cannot get threads or sockets from the operating system: {0}")]
     Runtime(#[source] std::io::Error),
     #[error("cannot write the output: {0}")]
@@ -218,7 +234,7 @@ impl Error {
 
 /// The command line. Options that have no effect on a command are left out of its help.
 fn command_line() -> clap::Command {
-    let mut all = Cli::command();
+    let mut all = dry_run::with_options(help::arranged(Cli::command(), &GROUPS));
     all.build();
     let of_requests = ["url", "token", "ca", "timeout"];
     for local in ["dev", "serve", "recover"] {
@@ -249,7 +265,7 @@ pub fn main() -> ExitCode {
     }
     let done = match &command {
         Command::Serve(serve) if serve.check => serve.check(&settings, remote.output()).map_err(Error::from),
-        _ => run(command, &remote),
+        _ => run(command, dry_run::is_asked(&settings.matches), &remote),
     };
     skerry_api::cli::logs::flush();
     match done {
@@ -258,7 +274,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn run(command: Command, remote: &Remote) -> Result<(), Error> {
+fn run(command: Command, is_dry_run: bool, remote: &Remote) -> Result<(), Error> {
     let mut runtime = match command {
         Command::Serve(_) | Command::Dev(_) => {
             let mut runtime = tokio::runtime::Builder::new_multi_thread();
@@ -273,7 +289,10 @@ fn run(command: Command, remote: &Remote) -> Result<(), Error> {
         runtime.max_blocking_threads(skerry_api::cli::memory::blocking_threads(budget));
     }
     let runtime = runtime.enable_all().build().map_err(Error::Runtime)?;
-    let done = runtime.block_on(Box::pin(dispatch(command, remote)));
+    let done = match is_dry_run {
+        true => runtime.block_on(Box::pin(dry_run::run(command, remote))),
+        false => runtime.block_on(Box::pin(dispatch(command, remote))),
+    };
     // An evaluation that is still running cannot propose anything now, so a longer wait has no use.
     runtime.shutdown_timeout(STOP_TIMEOUT);
     done
@@ -307,7 +326,15 @@ async fn dispatch(command: Command, remote: &Remote) -> Result<(), Error> {
         Command::History(history) => history.run(&client()?, output).await?,
         Command::Import(import) => import.run_undoable(&client()?, output).await?,
         Command::Bulk(command) => command.run(&client()?, output).await?,
-        Command::Undo(undo) => undo.run(&client()?, output).await?,
+        Command::Undo(undo) => {
+            let urls = undo.urls();
+            let client = if urls.is_empty() {
+                client()
+            } else {
+                remote.client(&Vec::from_iter(urls.iter().map(String::as_str)))
+            };
+            undo.run(&client?, output).await?
+        }
         Command::Erase(erase) => erase.run(&client()?, output).await?,
         Command::Export(export) => export.run(&client()?, output).await?,
         Command::Collection(command) => command.run(&client()?, output).await?,
@@ -387,6 +414,19 @@ mod tests {
         }
     }
 
+    #[test]
+    fn every_option_reads_each_spelling_of_its_kind() {
+        let options = help::check_spellings(&command_line());
+        assert!(options > 20, "{options}");
+    }
+
+    #[test]
+    fn a_command_is_also_found_by_its_synonyms() {
+        for line in ["skerry index remove a b", "skerry collection drop a", "skerry rm a b", "skerry issuer ls"] {
+            command_line().try_get_matches_from(line.split(' ')).unwrap_or_else(|error| panic!("{line}: {error}"));
+        }
+    }
+
     #[track_caller]
     fn check_refused(line: &str, expected: &str) {
         let error = Cli::try_parse_from(line.split(' ')).unwrap_err().to_string();
@@ -397,6 +437,7 @@ mod tests {
     fn errors_name_the_wrong_argument() {
         check_refused("skerry get Items lantern", "collection has the character 'I'");
         check_refused("skerry scan items --all --limit 3", "cannot be used with");
+        check_refused("skerry restore --from file:///a --at end --data b --dry-run", "cannot be used with");
         check_refused("skerry bench --read-share 1.5", "0.0 to 1.0");
         check_refused("skerry bench --unique --keys 3", "cannot be used with");
         check_refused("skerry serve --member 1", "ID=HOST:PORT");

@@ -10,6 +10,7 @@ use skerry_api::client::{Client, ReplicaCommand};
 use skerry_api::selectors::{AllReplicas, WithSelectors};
 use skerry_model::Origin;
 
+use super::collection::is_declined;
 use crate::links::TORN_ADVICE;
 
 /// Nodes, edges and linked clusters
@@ -60,7 +61,7 @@ pub(super) enum Replica {
         /// Name of the replica
         name: Origin,
     },
-    /// Remove a replica. The name of a node or an edge cannot be used again
+    /// Remove a replica. The name of a node or an edge cannot be used again. Asks first at a terminal
     #[command(after_help = "Example:\n  skerry replica remove munich --home berlin")]
     Remove {
         /// Name of the replica
@@ -68,6 +69,9 @@ pub(super) enum Replica {
         /// The new home for the collections of a removed cluster
         #[arg(long, value_name = "CLUSTER")]
         home: Option<Origin>,
+        /// Do not ask
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Give up a removed cluster for good: it cannot be linked again, and the homes of bounded counters take over its rights
     #[command(after_help = "Example:\n  skerry replica retire munich")]
@@ -90,7 +94,17 @@ pub(super) enum Replica {
 }
 
 impl Replica {
-    pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), cli::Error> {
+    pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), super::Error> {
+        if let Self::Remove { name, yes: false, .. } = self
+            && is_declined(&format!("Remove {name}? The name of a node or an edge cannot be used again."))
+                .map_err(super::Error::Output)?
+        {
+            return Err(super::Error::Declined);
+        }
+        Ok(self.carry_out(client, output).await?)
+    }
+
+    async fn carry_out(&self, client: &Client, output: Output) -> Result<(), cli::Error> {
         let (name, command, done) = match self {
             Self::List => {
                 let text = |listed: &AllReplicas| table(&listed.replicas).to_string();
@@ -106,7 +120,7 @@ impl Replica {
                 let text = |other: &bodies::Replica| format!("linked with {}", other.name);
                 return Ok(output.show(&patiently("linking", client.link(&link)).await?, text)?);
             }
-            Self::Remove { name, home } => return remove(client, output, name, home.as_ref()).await,
+            Self::Remove { name, home, .. } => return remove(client, output, name, home.as_ref()).await,
             Self::Retire { name } => {
                 patiently("retiring", client.retire_cluster(name)).await?;
                 return Ok(

@@ -10,6 +10,7 @@ use std::time::Duration;
 use clap::Args;
 use skerry_api::cli::config::Parsed;
 use skerry_api::cli::memory::{self, MemoryArguments};
+use skerry_api::cli::values;
 use skerry_api::cli::{self, HttpArguments, OriginArguments, Output};
 use skerry_api::listen::Exposure;
 use skerry_model::NodeId;
@@ -81,13 +82,13 @@ pub(super) struct Serve {
     audit_one_in: u32,
     /// How long an edge can be offline and still catch up from the change feed. After that it compares all its
     /// documents with the core
-    #[arg(long, default_value_t = REJOIN_WINDOW.as_secs(), value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = REJOIN_WINDOW.as_secs(), value_name = "SECONDS", value_parser = values::seconds::<u64>(1..=u64::MAX))]
     rejoin_window: u64,
-    /// How long old versions of documents can be read. With little free disk space it is at most an hour
-    #[arg(long, default_value_t = HISTORY.as_secs(), value_name = "SECONDS")]
+    /// How long old versions of documents can be read, in seconds or as in 24h. With little free disk space it is at most an hour
+    #[arg(long, default_value_t = HISTORY.as_secs(), value_name = "SECONDS", value_parser = values::seconds::<u64>(0..=u64::MAX))]
     history: u64,
     /// How long versions stay on the disk after their history has ended, so that running scans and exports can finish
-    #[arg(long, default_value_t = Retention::default().read.as_secs(), value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = Retention::default().read.as_secs(), value_name = "SECONDS", value_parser = values::seconds::<u64>(1..=u64::MAX))]
     read_grace: u64,
     #[command(flatten)]
     pages: OriginArguments,
@@ -100,7 +101,7 @@ pub(super) struct Serve {
     #[arg(long)]
     log_json: bool,
     /// After SIGTERM, this node is not ready any more, but serves for this time as before. So load balancers can leave it out
-    #[arg(long, default_value_t = 0, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(0..=3_600))]
+    #[arg(long, default_value_t = 0, value_name = "SECONDS", value_parser = values::seconds::<u64>(0..=3_600))]
     drain: u64,
     /// TOML file with options under their long names, such as `node-id = 2`. Environment variables such as SKERRY_NODE_ID
     /// override it, and the command line overrides both

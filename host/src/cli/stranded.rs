@@ -7,9 +7,10 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 use skerry_api::bodies::{StrandedDocument, Wanted};
 use skerry_api::claims::{ClaimedWrite, FieldChoice, PreviewedWrite, StrandedWithClaim, WorkDecision, WorkEffect};
-use skerry_api::cli::{Error, Output, Table, patiently, plain, utc};
+use skerry_api::cli::{Error, Output, Table, patiently, plain, utc, values};
 use skerry_api::client::{self, Client};
 use skerry_model::document;
+use skerry_model::problem::Problem;
 
 use crate::api::limits::STRANDED_LIMIT_MAX;
 
@@ -35,9 +36,9 @@ pub(super) enum Stranded {
         /// Ids of the entries, from `list`
         #[arg(required = true, value_name = "ID")]
         ids: Vec<String>,
-        /// Apply only this field of each entry, and discard the others: a JSON Pointer such as /notes. Repeat the option for each field.
+        /// Apply only this field of each entry, and discard the others: such as notes or /notes. Repeat the option for each field.
         /// For another document of a transaction, write COLLECTION/KEY:/notes
-        #[arg(long, value_name = "POINTER")]
+        #[arg(long, value_name = "POINTER", value_parser = chosen_field)]
         field: Vec<String>,
     },
     /// Remove entries from the list without applying them. The documents in the collections do not change
@@ -89,6 +90,10 @@ struct Shown {
     entry: StrandedWithClaim,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     preview: Vec<PreviewedWrite>,
+}
+
+fn chosen_field(text: &str) -> Result<String, Problem> {
+    if text.contains(":/") { Ok(text.to_owned()) } else { values::pointer(text) }
 }
 
 async fn apply_fields(client: &Client, id: &str, chosen: &[String]) -> Result<(), client::Error> {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use skerry_api::bodies::TOKEN_DAYS_MAX;
+use skerry_api::cli::sample::warn_of_selectors;
 use skerry_api::cli::{self, Output, Remote, Source, list_tokens, patiently, plain};
 use skerry_api::client::Client;
 use skerry_api::selectors::{TokenExplanation, TokenRequest};
@@ -27,12 +27,12 @@ pub(super) enum Token {
         #[arg(required_unless_present = "enrol")]
         name: Option<TokenName>,
         /// What its owner may do: read, write, read:COLLECTION[/PREFIX], write:COLLECTION[/PREFIX], monitor, peer or
-        /// admin. COLLECTION:FIELD=VALUE selects by content, also after assign:. role:NAME is for write rules. Repeat
+        /// admin. COLLECTION:FIELD=VALUE or COLLECTION:$number(FIELD)=7 selects by content, also after assign:. role:NAME is for write rules. Repeat
         /// the option for more rights
         #[arg(long, required = true, value_name = "RIGHT")]
         may: Vec<AnyRight>,
         /// Number of days after which the token expires [default: it does not expire]
-        #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=i64::from(TOKEN_DAYS_MAX)))]
+        #[arg(long, value_name = "DAYS", value_parser = cli::values::token_days)]
         days: Option<u32>,
         /// File with a token that was created before, for automated set-ups
         #[arg(long, value_name = "FILE", conflicts_with = "enrol")]
@@ -99,6 +99,7 @@ impl Token {
                     None => None,
                 };
                 let mut created = patiently("creating", client.request_token(&wanted)).await?;
+                warn_of_selectors(client, may.iter().filter_map(AnyRight::scope), output).await;
                 created.plain.secret = token.map_or(created.plain.secret, |token| token.reveal());
                 Ok(output.show(&created, |created| created.secret.clone())?)
             }

@@ -582,7 +582,8 @@ pub fn of_shared_routes(method: &Method, uri: &Uri, segments: &[&str]) -> Result
         ["metrics"] if is_read => Needed::Right(Right::Monitor),
         // The route checks the documents that its body names.
         ["v1", "transactions"] | ["v1", "transactions", _] | ["v1", "transactions", _, "commit"] => Needed::Some(None),
-        ["v1", "collections"] if is_read => Needed::Right(Right::Read(None)),
+        // The route lists only the collections that the sender's rights concern.
+        ["v1", "collections"] if is_read => Needed::Some(None),
         ["v1", "collections", collection] | ["v1", "collections", collection, "schema" | "rule"] if is_read => {
             Needed::Some(Some(collection.parse()?))
         }

@@ -25,6 +25,9 @@ pub mod custody;
 pub mod dispatch;
 pub mod documents;
 #[cfg(feature = "http")]
+#[doc(hidden)]
+pub mod duration;
+#[cfg(feature = "http")]
 pub mod extract;
 #[cfg(feature = "http")]
 pub mod guard;

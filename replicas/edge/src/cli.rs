@@ -9,7 +9,7 @@ mod token;
 pub use self::deprecated::{Cli, run};
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -17,8 +17,9 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use skerry_api::access::Access;
 use skerry_api::bodies::SyncStatus;
 use skerry_api::cli::config::{self, Parsed};
+use skerry_api::cli::help::{self, Group};
 use skerry_api::cli::memory::{self, MemoryArguments};
-use skerry_api::cli::{self, HttpArguments, OriginArguments, Output, Remote, complete, patiently};
+use skerry_api::cli::{self, HttpArguments, OriginArguments, Output, Remote, complete, patiently, shell_word};
 use skerry_api::guard::Allowed;
 use skerry_api::listen::{ListenError, Listener};
 use skerry_api::{client, open_files};
@@ -57,9 +58,20 @@ const HTTP_DEFAULT: &str = "127.0.0.1:7500";
 /// The log filter when `RUST_LOG` is not set. It leaves out the messages of the database.
 const LOGS_DEFAULT: &str = "info,fjall=warn,lsm_tree=warn";
 
+const GROUPS: [Group; 5] = [
+    (
+        "documents",
+        &["get", "put", "delete", "txn", "scan", "find", "watch", "attach", "attachment", "import", "export", "index"],
+    ),
+    ("the sync", &["status", "sync", "offline", "online", "subscription", "attachments"]),
+    ("conflicts and refused work", &["conflicts", "stranded"]),
+    ("running an edge", &["serve", "enrol", "token"]),
+    ("the shell", &["completions", "manual"]),
+];
+
 /// An edge replica of Skerry: reads and writes documents offline, and syncs them with its core.
 #[derive(Debug, Parser)]
-#[command(name = "skerry-edge", version)]
+#[command(name = "skerry-edge", version, after_help = "Example:\n  skerry-edge get items lantern")]
 struct Arguments {
     #[command(flatten)]
     remote: Remote,
@@ -70,6 +82,9 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run an edge replica
+    #[command(
+        after_help = "Example:\n  skerry-edge serve --replica shop-1 --core http://127.0.0.1:7400 --data ./shop-1"
+    )]
     Serve(Serve),
     /// Enrol an edge at its core, or rename a copy of an edge's data folder
     ///
@@ -82,57 +97,77 @@ enum Command {
                             skerry-edge enrol --data ./copy --replica shop-2 --core http://127.0.0.1:7400")]
     Enrol(Enrol),
     /// Print a document
+    #[command(after_help = "Example:\n  skerry-edge get items lantern")]
     Get(cli::Get),
     /// Write a document
+    #[command(after_help = "Example:\n  skerry-edge put items lantern '{\"stock\": 3}'")]
     Put(cli::Put),
     /// Delete a document
+    #[command(after_help = "Example:\n  skerry-edge delete items lantern")]
     Delete(cli::Delete),
     #[command(after_help = "Example:\n  skerry-edge attach orders 17 /photo roof.jpg")]
     Attach(cli::attachments::Attach),
     #[command(after_help = "Example:\n  skerry-edge attachment orders 17 /photo --out roof.jpg")]
     Attachment(cli::attachments::ReadAttachment),
     /// Show the progress of uploads, and of eager downloads
+    #[command(after_help = "Example:\n  skerry-edge attachments")]
     Attachments,
     #[command(after_help = "Example:\n  skerry-edge txn order.json --key order-17")]
     Txn(cli::Txn),
     /// List the documents of a collection, or the collections
     #[command(visible_aliases = ["ls", "list"])]
+    #[command(after_help = "Example:\n  skerry-edge scan items --prefix lan")]
     Scan(cli::Scan),
+    #[command(after_help = "Example:\n  skerry-edge import items items.csv --key-field sku")]
     Import(cli::transfer::Import),
+    #[command(after_help = "Example:\n  skerry-edge export items items.ndjson")]
     Export(cli::transfer::Export),
     /// Find, sort or count the documents that match a filter
+    #[command(after_help = "Example:\n  skerry-edge find orders --search pump --in title")]
     Find(cli::Find),
     /// Print documents as they change
+    #[command(after_help = "Example:\n  skerry-edge watch items")]
     Watch(cli::Watch),
     /// List the indexes of a collection. `skerry index` creates them at the core
     #[command(subcommand)]
+    #[command(after_help = "Example:\n  skerry-edge index list orders")]
     Index(cli::Index),
     /// List, show and settle conflicts between concurrent writes
     #[command(subcommand)]
+    #[command(after_help = "Example:\n  skerry-edge conflicts list")]
     Conflicts(cli::Conflicts),
     /// Show the state of the sync with the core
+    #[command(after_help = "Example:\n  skerry-edge status")]
     Status,
     /// Send all changes to the core and fetch everything new
+    #[command(after_help = "Example:\n  skerry-edge sync")]
     Sync,
     /// Stop syncing with the core, until `online` or a restart of the edge
+    #[command(after_help = "Example:\n  skerry-edge offline")]
     Offline,
     /// Sync with the core again
+    #[command(after_help = "Example:\n  skerry-edge online")]
     Online,
     /// Show or change which documents the edge holds
     #[command(subcommand)]
+    #[command(after_help = "Example:\n  skerry-edge subscription show")]
     Subscription(Holding),
     /// Show, export, retry or discard the changes that the core refused
     #[command(subcommand)]
+    #[command(after_help = "Example:\n  skerry-edge stranded list")]
     Stranded(Stranded),
     /// Create, list and revoke tokens, with which people and programs use this edge from other machines
     #[command(subcommand)]
+    #[command(after_help = "Example:\n  skerry-edge token list")]
     Token(Token),
     /// Print the script that completes commands, collections and keys in a shell
+    #[command(after_help = "Example:\n  skerry-edge completions bash")]
     Completions {
         /// The shell: bash, zsh, fish, elvish or powershell
         shell: String,
     },
     /// Write the manual pages of all commands to a folder
+    #[command(after_help = "Example:\n  skerry-edge manual /usr/local/share/man/man1")]
     Manual {
         /// The folder, which must exist
         folder: PathBuf,
@@ -210,6 +245,10 @@ fn edge_name(text: &str) -> Result<Origin, String> {
     if name == Origin::core() { Err("it is reserved for the core: choose another".to_owned()) } else { Ok(name) }
 }
 
+fn has_documents(data: &Path) -> bool {
+    data.join("edge").exists()
+}
+
 impl Enrol {
     async fn run(&self, output: Output) -> Result<(), Error> {
         let data = self.data.display();
@@ -227,14 +266,14 @@ impl Enrol {
                 let enrolling = Enrolment::request(&self.data, token, self.replica.clone());
                 let Enrolment { replica, cores, .. } = patiently("enrolling", enrolling).await?;
                 output.note(&format!(
-                    "{data} now belongs to edge {replica}: start it with `skerry-edge serve --data {data}`"
+                    "{data} now belongs to edge {replica}: start it with `skerry-edge serve --data {}`",
+                    shell_word(&data)
                 ));
                 (replica, cores)
             }
             None => (self.replica.clone().ok_or(Error::Nameless)?, self.core.clone()),
         };
-        let has_documents = self.data.join("edge").exists();
-        if self.enrolment_token.is_some() && !has_documents {
+        if self.enrolment_token.is_some() && !has_documents(&self.data) {
             return Ok(());
         }
         let (subscription, trust, new_name) = (None, CoreTrust::default(), replica.clone());
@@ -305,9 +344,13 @@ fn command_line() -> clap::Command {
         let help = command.get_after_help().map(|help| help.to_string().replace("skerry ", "skerry-edge "));
         command.after_help(help.unwrap_or_default())
     };
-    let all = Arguments::command().mut_arg("url", |url| url.env(URL_VARIABLE));
+    let all = help::arranged(Arguments::command(), &GROUPS).mut_arg("url", |url| url.env(URL_VARIABLE));
     let all = all.mut_subcommand("serve", |serve| serve.mut_arg("http", |http| http.default_value(HTTP_DEFAULT)));
-    let all = all.mut_subcommand("index", |index| index.mut_subcommand("list", with_own_name));
+    let listing = |command: clap::Command| match command.get_name() {
+        "list" => with_own_name(command),
+        _ => command.about("Refused at an edge: run it at the core, with `skerry index`"),
+    };
+    let all = all.mut_subcommand("index", |index| index.mut_subcommands(listing));
     let mut all = all.mut_subcommand("conflicts", |conflicts| conflicts.mut_subcommands(with_own_name));
     all.build();
     // An edge keeps only the newest versions.
@@ -412,6 +455,18 @@ async fn run_command(cli: &Arguments) -> Result<(), Error> {
 }
 
 impl Serve {
+    /// The subscription in the arguments, if there is one. An edge that has run before starts in spite of a mistake, with a warning.
+    fn selection(&self) -> Result<Option<Selection>, Error> {
+        if self.subscribe.is_empty() {
+            return Ok(None);
+        }
+        let selection = Selection::only(self.subscribe.iter().cloned().collect())?;
+        if !has_documents(&self.data) {
+            selection.check_after(None)?;
+        }
+        Ok(Some(selection))
+    }
+
     /// Checks the options, and prints them.
     fn check(&self, settings: &Parsed, remote: &Remote) -> Result<(), Error> {
         self.http.options(None, "")?.check()?;
@@ -429,7 +484,7 @@ impl Serve {
         if let Some(authority) = &remote.ca {
             PemFile::read(authority)?.authorities()?;
         }
-        subscription(&self.subscribe)?;
+        self.selection()?;
         TokenStore::of(&self.data)?;
         Ok(remote.output().line(&settings.settings())?)
     }
@@ -440,6 +495,7 @@ impl Serve {
         memory::adopt(budget);
         open_files::raise();
         skerry_tls::survive_hangup().map_err(Error::Runtime)?;
+        let selection = self.selection()?;
         let options = self.http.options(None, "")?;
         let listener = Listener::open(&options).await?;
         let address = listener.address()?;
@@ -464,7 +520,7 @@ impl Serve {
             trust: CoreTrust { token: remote.token()?, authority: remote.ca.clone() },
         });
         let builder = builder.memory(budget.bytes()).map_err(memory::Error::Given)?;
-        let builder = match subscription(&self.subscribe)? {
+        let builder = match selection {
             Some(selection) => builder.selection(selection),
             None => builder,
         };
@@ -532,11 +588,6 @@ async fn asked_to_stop() {
     }
 }
 
-/// The subscription in the arguments, if there is one.
-fn subscription(entries: &[Scope]) -> Result<Option<Selection>, Error> {
-    Ok((!entries.is_empty()).then(|| Selection::only(entries.iter().cloned().collect())).transpose()?)
-}
-
 fn people(status: &SyncStatus) -> String {
     let SyncStatus { replica, incarnation, core, connected, error, documents, unsent, stranded, divergences, .. } =
         status;
@@ -582,6 +633,21 @@ mod tests {
     #[test]
     fn the_command_line_is_valid() {
         command_line().debug_assert();
+    }
+
+    #[test]
+    fn every_option_reads_each_spelling_of_its_kind() {
+        assert!(help::check_spellings(&command_line()) > 20);
+    }
+
+    #[test]
+    fn every_command_has_an_example() {
+        fn check(command: &clap::Command) {
+            let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+            assert!(help.starts_with("Example"), "{} has no example", command.get_name());
+            command.get_subcommands().filter(|it| it.get_name() != "help").for_each(check);
+        }
+        check(&command_line());
     }
 
     #[test]

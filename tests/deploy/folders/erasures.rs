@@ -2,7 +2,8 @@
 //! document and an unsent creation over a stub.
 
 use serde_json::{Value, json};
-use skerry_tests::processes::{Binaries, Cluster, Edge, http, run};
+use skerry_host::shard::format::Format;
+use skerry_tests::processes::{Binaries, Cluster, Edge, http, run, until};
 
 use super::{KEEP_EVERYTHING, document, pack, programs, unpacked, until_format};
 
@@ -37,6 +38,28 @@ fn erased_content_stays_erased() {
         assert_eq!(values, [&json!({ "phone": 2 })]);
         assert!(get(&format!("{core}/v1/collections/people/expiry")).to_string().contains("left_at"));
     }
+}
+
+#[test]
+fn an_upgrade_builds_the_word_index_again_and_deletes_nothing_by_itself() {
+    let cluster = Cluster::start_in(unpacked(&["erasures-16"]).remove(0), programs(), 1, 1, &KEEP_EVERYTHING);
+    until_format(&cluster, &Format::newest().to_string());
+    cluster.cli(&["put", "people", "new", r#"{"phone": "AB-1234", "left_at": "2020-01-01T10:00:00+01:00"}"#]).unwrap();
+    let edge = Edge::start(&cluster, "shop");
+    for command in ["online", "sync"] {
+        run(programs().edge, &edge.url(), &[command]).unwrap();
+    }
+    for server in [cluster.url(0), edge.url()] {
+        let find = |text, mode| {
+            run(programs().skerry, &server, &["find", "people", "--search", text, "--in", "phone", mode]).unwrap()
+        };
+        until("the new index", || find("2", "--explain").lines().next()?.ends_with("words").then_some(()));
+        assert_eq!(["2", "ab1234"].map(|text| find(text, "--count").trim().to_owned()), ["1", "1"]);
+    }
+    let expiry = format!("{}/v1/collections/people/expiry", cluster.url(0));
+    assert_eq!(get(&expiry)["skipped"], 1);
+    cluster.cli(&["collection", "set-expiry", "people", "--field", "left_at", "--after", "30d"]).unwrap();
+    assert_eq!(get(&expiry)["skipped"], Value::Null);
 }
 
 pub(super) fn make(binaries: Binaries, format: &str) {

@@ -29,7 +29,7 @@ impl Interface {
         let options = help.lines().filter(|line| line.starts_with("  -") || line.starts_with("      --"));
         let flags = options.flat_map(|line| line.split_whitespace().take_while(|word| word.starts_with('-')));
         self.add(words.join(" "), flags.map(|flag| flag.trim_end_matches([',', '.'])));
-        let listed = help.lines().skip_while(|line| *line != "Commands:").take_while(|line| !line.is_empty());
+        let listed = help.split("\n\n").filter(|section| section.starts_with("Commands")).flat_map(str::lines);
         let names = listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
         for name in names.filter(|name| !["", "help"].contains(name)) {
             self.add_command(program, &[words, &[name]].concat());

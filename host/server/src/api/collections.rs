@@ -8,6 +8,7 @@ use axum::routing::get;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
+use skerry_api::access::Principal;
 use skerry_api::bodies::{Collection, CollectionSpec, Collections, NewHome};
 use skerry_api::conditions;
 use skerry_api::extract::{Named, Parameters};
@@ -56,7 +57,8 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
         operation.header("If-Match", CONDITION).header("If-None-Match", CONDITION);
         operation.problems(&[ProblemKind::PreconditionFailed]);
     };
-    api.get("/v1/collections", "Lists all collections").answers::<Collections>(200);
+    api.get("/v1/collections", "Lists the collections of which the sender may read documents")
+        .answers::<Collections>(200);
     let mut show = api.get(ONE, "Describes a collection");
     show.query::<ShowParameters>().answers::<Collection>(200).problems(NOT_FOUND).problems(&[ProblemKind::PastHorizon]);
     conditional(show.answers_headers(200, &ETAGS).answers_empty(304));
@@ -77,9 +79,13 @@ pub(super) struct ShowParameters {
     pub(super) as_of: Option<String>,
 }
 
-async fn list(State(node): State<Node>) -> Result<Json<Collections>, ProblemResponse> {
+async fn list(
+    State(node): State<Node>,
+    Extension(sender): Extension<Principal>,
+) -> Result<Json<Collections>, ProblemResponse> {
     let catalog = node.newest_catalog().await?;
-    let collections = catalog.collections().map(|(name, known)| describe(&catalog, name, known)).collect();
+    let readable = catalog.collections().filter(|(name, _)| sender.rights.concern(Some(name)));
+    let collections = readable.map(|(name, known)| describe(&catalog, name, known)).collect();
     Ok(Json(Collections { collections }))
 }
 

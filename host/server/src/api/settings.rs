@@ -118,7 +118,7 @@ async fn checked(services: &Services, settings: Settings) -> Result<CollectionSe
     services.plugins.check_rule(&catalog, rule.as_ref()).await?;
     let schema = schema.map(|schema| View::of(&document::check(Value::Object(schema))?)).transpose()?;
     services.documents.check_schema(schema.as_ref()).await?;
-    let expiry = expiry.map(|rule| services.lifecycle().checked_expiry(rule)).transpose()?;
+    let expiry = services.lifecycle().checked_expiry(expiry).await?;
     Ok(CollectionSettings { options, schema, indexes, rule, expiry, reviewers })
 }
 

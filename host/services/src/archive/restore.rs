@@ -36,7 +36,7 @@ use self::files::FileRestore;
 #[doc(hidden)]
 pub use self::files::{FileOptions, FileUse, RestoredFiles};
 #[doc(hidden)]
-pub use self::pruning::{PruneScope, Pruned};
+pub use self::pruning::{PruneMode, PruneScope, Pruned};
 use super::base::{self, Manifest, ShardBase};
 use super::folder::{self, UnfinishedFolder};
 use super::names::{Line, SegmentName};

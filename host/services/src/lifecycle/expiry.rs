@@ -1,10 +1,13 @@
 //! Deletes the documents whose time has passed. An index proposes them, and each delete holds only for the version that was read.
+//!
+//! The index has the times as they are written, so an expired time east of UTC lies among those of the next day. A round looks that far
+//! ahead only as often as [`LOOK_AHEAD_REST_MS`] allows, because most of these documents are not due.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use serde_json::json;
+use serde_json::Value;
 use skerry_api::lifecycle::{ExpiryRule, ExpiryStatus};
 use skerry_api::priority::PRIORITIES;
 use skerry_api::queries::Queries as _;
@@ -12,10 +15,10 @@ use skerry_model::index::IndexDefinition;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Conditions, Consistency, Match};
 use skerry_model::{CollectionId, CollectionName, Timeline};
-use skerry_query::{Find, FoundPage, Query};
+use skerry_query::{ExpiryTimes, Find, FoundPage, Query};
 
 use super::LifecycleService;
-use super::limits::{EXPIRY_PAUSE_MAX, EXPIRY_SECONDS_MAX, EXPIRY_STEP, PAUSE_MIN, PAUSES_LISTED};
+use super::limits::{EXPIRY_PAUSE_MAX, EXPIRY_SECONDS_MAX, EXPIRY_STEP, LOOK_AHEAD_REST_MS, PAUSE_MIN, PAUSES_LISTED};
 use crate::documents::write_path::Loader;
 use crate::evaluate::query::{QueryReader, ShardMoment};
 use crate::evaluate::removal;
@@ -28,31 +31,38 @@ use crate::shard::catalog::Catalog;
 use crate::shard::catalog::Collection;
 use crate::shard::catalog::change::SettingStep;
 use crate::shard::catalog::expiry::Expiry;
+use crate::shard::format::Format;
 
 impl LifecycleService {
     pub async fn expiry(&self, name: &CollectionName) -> Result<ExpiryStatus, Problem> {
         let catalog = self.node.newest_catalog().await?;
         let paused =
             known(&catalog, name).map(|_| catalog.expiry_pause(name, self.node.timeline()).map(str::to_owned))?;
-        let expiry = catalog.expiry(name).map(rule_of);
-        let waiting = match expiry.as_ref().filter(|rule| !rule.even_with_questions && paused.is_none()) {
-            Some(rule) => self.count_overdue(name, rule).await?,
-            None => 0,
+        let Some(expiry) = catalog.expiry(name) else { return Ok(ExpiryStatus::default()) };
+        let rule = rule_of(expiry);
+        let deadline = rule.at(self.node.clock().now_ms())?;
+        let mut waiting = None;
+        if !rule.even_with_questions && paused.is_none() {
+            let mut filter = deadline.filter();
+            filter["$waiting"] = true.into();
+            waiting = self.count_if_any(name, filter).await?;
+        }
+        let skipped = match expiry.times {
+            ExpiryTimes::OnlyUtc => self.count_if_any(name, deadline.filter_skipped()).await?,
+            ExpiryTimes::AnyOffset => None,
         };
-        Ok(ExpiryStatus { expiry, paused, waiting: (waiting > 0).then_some(waiting) })
+        Ok(ExpiryStatus { expiry: Some(rule), paused, waiting, skipped })
     }
 
-    /// The documents that have passed their time, and wait for a person.
-    async fn count_overdue(&self, name: &CollectionName, rule: &ExpiryRule) -> Result<u64, Problem> {
-        let deadline = rule.at(self.node.clock().now_ms())?;
-        let find = Find::matching(json!({ &rule.field: deadline.range(), "$waiting": true })).count();
-        Ok(self.queries.query(Query::new(name, &find)?, Consistency::Local).await?.into_count()?.count)
+    async fn count_if_any(&self, name: &CollectionName, filter: Value) -> Result<Option<u64>, Problem> {
+        let query = Query::new(name, &Find::matching(filter).count())?;
+        Ok(Some(self.queries.query(query, Consistency::Local).await?.into_count()?.count).filter(|count| *count > 0))
     }
 
     /// Also creates an index on the field, unless there is one.
     pub async fn set_expiry(&self, name: CollectionName, rule: Option<ExpiryRule>) -> Result<(), Problem> {
+        let expiry = self.checked_expiry(rule).await?;
         let catalog = self.node.newest_catalog().await?;
-        let expiry = rule.map(|rule| self.checked_expiry(rule)).transpose()?;
         catalog.check_expiry(&name, expiry.as_ref())?;
         if let Some(Expiry { field, .. }) = &expiry {
             let indexes = || {
@@ -69,33 +79,50 @@ impl LifecycleService {
     }
 
     /// The form in which the catalog stores an expiry that is set now.
-    pub fn checked_expiry(&self, rule: ExpiryRule) -> Result<Expiry, Problem> {
+    pub async fn checked_expiry(&self, rule: Option<ExpiryRule>) -> Result<Option<Expiry>, Problem> {
+        let Some(rule) = rule else { return Ok(None) };
         rule.at(0)?;
         let ExpiryRule { field, after_seconds, even_with_questions } = rule;
         if after_seconds > EXPIRY_SECONDS_MAX {
             let detail = format!("after_seconds is {after_seconds}, the limit is {EXPIRY_SECONDS_MAX}");
             return Err(Problem::new(ProblemKind::Malformed, detail));
         }
-        Ok(Expiry { field, after_seconds, timeline: self.node.timeline(), is_restored: false, even_with_questions })
+        // A new cluster gets its format a moment after it has started.
+        let is_upgraded = self.node.await_format(Format::CUSTODY, "times with offsets").await.is_ok();
+        let times = if is_upgraded { ExpiryTimes::AnyOffset } else { ExpiryTimes::OnlyUtc };
+        Ok(Some(Expiry {
+            field,
+            after_seconds,
+            timeline: self.node.timeline(),
+            is_restored: false,
+            even_with_questions,
+            times,
+        }))
     }
 
     pub(super) fn delete_expired(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
         let pause = self.retention().history.clamp(PAUSE_MIN, EXPIRY_PAUSE_MAX);
         let service = self.clone();
-        let new_job = move |shard| Expiring { service: service.clone(), shard, round: Round::default() };
+        let new_job = move |shard| Expiring {
+            service: service.clone(),
+            shard,
+            round: Round::default(),
+            looks_ahead_at_ms: BTreeMap::new(),
+        };
         self.node.maintain_shard(Duty::Expire, shard, pause, new_job)
     }
 
     /// Deletes the expired documents of one page. Returns the cursor of the next page.
     async fn expire(&self, shard: &Arc<Shard>, cursor: ExpiryCursor) -> Result<Option<ExpiryCursor>, Refused> {
-        let ExpiryCursor { name, id, expiry, now_ms, page } = &cursor;
+        let ExpiryCursor { name, id, expiry, now_ms, looks_ahead, page } = &cursor;
         let deadline = rule_of(expiry).at(*now_ms)?;
         let field = || [expiry.field.clone()];
-        let mut find =
-            Find::matching(json!({ &expiry.field: deadline.range() })).sort(field()).fields(field()).limit(EXPIRY_STEP);
+        let filter = if *looks_ahead { deadline.filter_ahead() } else { deadline.filter() };
+        let mut find = Find::matching(filter).sort(field()).fields(field()).limit(EXPIRY_STEP);
         find.cursor.clone_from(page);
         let page = self.find_in(shard, *id, Query::new(name, &find)?).await?;
-        let expired = page.documents.into_iter().filter(|found| deadline.has_passed(&found.view) == Some(true));
+        let expired =
+            page.documents.into_iter().filter(|found| deadline.has_passed(&found.view, expiry.times) == Some(true));
         let etags: BTreeMap<_, _> = expired.map(|found| ((*id, found.key), found.etag)).collect();
         let ids = Vec::from_iter(etags.keys().cloned());
         let name = name.clone();
@@ -137,6 +164,8 @@ struct Expiring {
     service: LifecycleService,
     shard: Arc<Shard>,
     round: Round<ExpiryCursor>,
+    /// When a round may look ahead again in each collection.
+    looks_ahead_at_ms: BTreeMap<CollectionId, u64>,
 }
 
 struct ExpiryCursor {
@@ -145,6 +174,7 @@ struct ExpiryCursor {
     expiry: Expiry,
     /// When the round began. All pages must have the same filter.
     now_ms: u64,
+    looks_ahead: bool,
     page: Option<String>,
 }
 
@@ -154,13 +184,19 @@ impl Job for Expiring {
             let catalog = self.shard.state.catalog();
             let timeline = self.service.node.timeline();
             let now_ms = self.service.node.retention_now()?.millis();
+            self.looks_ahead_at_ms.retain(|_, at_ms| *at_ms > now_ms);
             let all = || {
                 catalog.collections().filter_map(|(name, known)| {
                     let expiry = catalog.active_expiry(name, timeline)?.clone();
-                    Some(ExpiryCursor { name: name.clone(), id: known.id, expiry, now_ms, page: None })
+                    let looks_ahead =
+                        expiry.times == ExpiryTimes::AnyOffset && !self.looks_ahead_at_ms.contains_key(&known.id);
+                    Some(ExpiryCursor { name: name.clone(), id: known.id, expiry, now_ms, looks_ahead, page: None })
                 })
             };
             if let Some(cursor) = self.round.next(all) {
+                if cursor.looks_ahead && cursor.page.is_some() {
+                    *self.looks_ahead_at_ms.entry(cursor.id).or_insert(now_ms) += LOOK_AHEAD_REST_MS;
+                }
                 let is_current = catalog.active_expiry(&cursor.name, timeline) == Some(&cursor.expiry);
                 let next = if is_current { self.service.expire(&self.shard, cursor).await } else { Ok(None) };
                 if self.round.advance(next)? == Step::More {
@@ -182,6 +218,6 @@ fn describe_pauses(catalog: &Catalog, timeline: Timeline) -> Option<String> {
 
 #[must_use]
 pub fn rule_of(expiry: &Expiry) -> ExpiryRule {
-    let Expiry { field, after_seconds, even_with_questions, timeline: _, is_restored: _ } = expiry.clone();
+    let Expiry { field, after_seconds, even_with_questions, timeline: _, is_restored: _, times: _ } = expiry.clone();
     ExpiryRule { field, after_seconds, even_with_questions }
 }

@@ -16,6 +16,8 @@ pub(super) const EDGES_LISTED: usize = 1_000;
 pub(super) const EXPIRY_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Documents that an expiry reads and deletes at once.
 pub(super) const EXPIRY_STEP: u32 = 256;
+/// For each further step of a round that looks for times east of UTC, the next such round waits this long.
+pub(super) const LOOK_AHEAD_REST_MS: u64 = 1_000;
 /// Paused expiries that the status of the job names. It counts the others.
 pub(super) const PAUSES_LISTED: usize = 10;
 /// A hundred years.

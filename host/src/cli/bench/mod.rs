@@ -13,6 +13,7 @@ use load::{Keys, Load, VALUE_BYTES_MIN};
 use report::{Report, Stats};
 use serde_json::{Map, Value};
 use skerry_api::bodies::CollectionSpec;
+use skerry_api::cli::values;
 use skerry_api::cli::{Output, Remote};
 use skerry_api::client::{self, Client};
 use skerry_model::env::{Random, SystemRandom};
@@ -40,7 +41,7 @@ pub(in crate::cli) struct Bench {
     #[arg(long, default_value_t = 64, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=CONNECTIONS_MAX))]
     connections: u32,
     /// Length of the measurement, in seconds
-    #[arg(long, default_value_t = 10, value_name = "S", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 10, value_name = "SECONDS", value_parser = values::seconds::<u32>(1..=u32::MAX.into()))]
     seconds: u32,
     /// Share of gets among the requests, from 0.0 to 1.0
     #[arg(long, default_value_t = 0.0, value_name = "SHARE", value_parser = share)]

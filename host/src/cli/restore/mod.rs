@@ -12,9 +12,8 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use indicatif::{ProgressBar, ProgressStyle};
-use jiff::tz::TimeZone;
-use jiff::{Timestamp, ZonedDateTime};
-use skerry_api::cli::{Output, plain, utc};
+use jiff::Timestamp;
+use skerry_api::cli::{Output, plain, shell_word, utc, values};
 use skerry_api::client::{self, Client};
 use skerry_model::causes::with_causes;
 use skerry_model::env::{Clock, SystemClock, SystemRandom};
@@ -66,7 +65,7 @@ pub(super) struct Restore {
     #[arg(long, value_name = "COLLECTION", requires = "collection")]
     into: Option<CollectionName>,
     /// Only show what would change
-    #[arg(long, requires = "collection")]
+    #[arg(long, visible_alias = "dry-run", requires = "collection", conflicts_with = "data")]
     preview: bool,
     /// End an interrupted restore of the collection: its documents stay as they are, and transactions work again
     #[arg(long, conflicts_with_all = ["at", "before", "into", "preview", "data"])]
@@ -312,7 +311,7 @@ impl Restore {
             );
         }
         let text = |restored: &Recovered| {
-            let mut serve = format!("skerry serve --data {} --http {}", folder.display(), self.http);
+            let mut serve = format!("skerry serve --data {} --http {}", shell_word(folder.display()), self.http);
             if self.node_id != 1 {
                 serve.push_str(&format!(" --node-id {}", self.node_id));
             }
@@ -321,7 +320,7 @@ impl Restore {
             }
             // The restored cluster continues the archive, and its attachments are encrypted.
             if let Some(key_file) = self.source.key_file.as_ref().filter(|_| !self.copy || files.has_store) {
-                serve.push_str(&format!(" --key-file {}", key_file.display()));
+                serve.push_str(&format!(" --key-file {}", shell_word(key_file.display())));
             }
             let until = utc_of(restored.scn);
             let folder = folder.display();
@@ -334,7 +333,7 @@ impl Restore {
 
 /// Parses the value of `--at`. Without one, the moment is the end of the archive.
 pub(super) fn parse_moment(text: Option<&str>) -> Result<MomentText, Error> {
-    Ok(text.map_or(Ok(MomentText::End), |text| moment::parse(text, &now()))?)
+    Ok(text.map_or(Ok(MomentText::End), |text| moment::parse(text, &values::now()))?)
 }
 
 /// The time of an SCN, for people.
@@ -350,11 +349,6 @@ fn described(moment: &MomentText) -> String {
         MomentText::Time(time) => utc(time.as_millisecond()),
         MomentText::Point(name) => format!("restore point {name}"),
     }
-}
-
-fn now() -> ZonedDateTime {
-    let now = i64::try_from(SystemClock.now_ms()).unwrap_or(i64::MAX);
-    Timestamp::from_millisecond(now).unwrap_or_default().to_zoned_datetime(TimeZone::system())
 }
 
 /// The moment before a version was written.

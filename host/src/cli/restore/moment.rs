@@ -1,8 +1,7 @@
 //! A moment as people write it.
 
-use jiff::civil::{DateTime, Time};
-use jiff::tz::{AmbiguousOffset, TimeZone};
-use jiff::{Span, Timestamp, ZonedDateTime};
+use jiff::{Timestamp, ZonedDateTime};
+use skerry_api::cli::values::{self, TimeError};
 use skerry_model::{RestorePointName, Scn, Timeline};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,14 +23,10 @@ pub(in crate::cli) enum Error {
     Form(String),
     #[error("{text} lies in the future: it is {now}")]
     Future { text: String, now: String },
-    #[error("{text} did not exist in {zone}, where the clocks changed: add an offset, such as {text}+01:00")]
-    Skipped { text: String, zone: String },
-    #[error("{text} happened twice in {zone}, where the clocks changed: add an offset, such as {text}+01:00")]
-    Twice { text: String, zone: String },
+    #[error(transparent)]
+    Time(#[from] TimeError),
 }
 
-/// Parses a moment. A time without a zone or offset is one of the operator's zone, and a time without a date the most
-/// recent one.
 pub(super) fn parse(text: &str, now: &ZonedDateTime) -> Result<MomentText, Error> {
     if text == "end" {
         return Ok(MomentText::End);
@@ -45,34 +40,11 @@ pub(super) fn parse(text: &str, now: &ZonedDateTime) -> Result<MomentText, Error
     if let Ok(name) = text.parse() {
         return Ok(MomentText::Point(name));
     }
-    let form = || Error::Form(text.to_owned());
-    let time = if let Ok(time) = text.parse::<Timestamp>() {
-        time
-    } else if let Some(span) = text.strip_suffix("ago").and_then(|_| text.parse::<Span>().ok()) {
-        now.checked_add(span).map_err(|_| form())?.timestamp()
-    } else if let Ok(time) = text.parse::<DateTime>() {
-        local(text, time, now.time_zone())?
-    } else if let Ok(time) = text.parse::<Time>() {
-        let today = now.date().to_datetime(time);
-        let latest = if today > now.datetime() { today.yesterday().map_err(|_| form())? } else { today };
-        local(text, latest, now.time_zone())?
-    } else {
-        return Err(form());
-    };
+    let time = values::time(text, now)?.ok_or_else(|| Error::Form(text.to_owned()))?;
     if time > now.timestamp() {
         return Err(Error::Future { text: text.to_owned(), now: format!("{:.0}", now.timestamp()) });
     }
     Ok(MomentText::Time(time))
-}
-
-fn local(text: &str, time: DateTime, zone: &TimeZone) -> Result<Timestamp, Error> {
-    let ambiguous = zone.to_ambiguous_timestamp(time);
-    let (text, zone) = (text.to_owned(), zone.iana_name().unwrap_or("the local time zone").to_owned());
-    match ambiguous.offset() {
-        AmbiguousOffset::Gap { .. } => Err(Error::Skipped { text, zone }),
-        AmbiguousOffset::Fold { .. } => Err(Error::Twice { text, zone }),
-        AmbiguousOffset::Unambiguous { .. } => ambiguous.unambiguous().map_err(|_| Error::Form(text)),
-    }
 }
 
 #[cfg(test)]
@@ -116,8 +88,8 @@ mod tests {
 
     #[test]
     fn impossible_times_are_refused() {
-        assert!(matches!(parse("2026-03-29 02:30", &now()), Err(Error::Skipped { .. })));
-        assert!(matches!(parse("2026-10-25 02:30", &now()), Err(Error::Twice { .. })));
+        assert!(matches!(parse("2026-03-29 02:30", &now()), Err(Error::Time(TimeError::Skipped { .. }))));
+        assert!(matches!(parse("2026-10-25 02:30", &now()), Err(Error::Time(TimeError::Twice { .. }))));
         assert!(matches!(parse("2026-10-26 02:30", &now()), Err(Error::Future { .. })));
         assert!(matches!(parse("Tuesday", &now()), Err(Error::Form(_))));
     }

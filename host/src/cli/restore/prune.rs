@@ -1,19 +1,25 @@
 //! `skerry backup prune`.
 
 use jiff::{Span, Timestamp};
-use skerry_api::cli::{Output, plain};
+use skerry_api::cli::{Output, plain, values};
 use skerry_api::client::Client;
 use skerry_model::Scn;
 
-use super::{Error, Source, millis, now, utc_of};
-use crate::archive::restore::{Archive, PruneScope};
+use super::{Error, Source, millis, utc_of};
+use crate::archive::restore::{Archive, PruneMode, PruneScope};
 use crate::shard::limits::CLOCK_GAP_TRUSTED;
 use crate::shard::transaction::later;
 
 /// Deletes everything from an archive that is needed only for moments before this time. Returns how many objects there were.
-pub(in crate::cli) async fn prune(source: &Source, client: &Client, keep: Span, output: Output) -> Result<u64, Error> {
+pub(in crate::cli) async fn prune(
+    source: &Source,
+    client: &Client,
+    keep: Span,
+    mode: PruneMode,
+    output: Output,
+) -> Result<u64, Error> {
     let (all, running) = source.timelines(client).await?;
-    let local = now();
+    let local = values::now();
     // The clock of this machine may be wrong, and an archive alone cannot tell that from an idle cluster.
     let trusted = match running {
         Some(_) => {
@@ -44,7 +50,7 @@ pub(in crate::cli) async fn prune(source: &Source, client: &Client, keep: Span, 
         },
     };
     let url = source.url(client).await?;
-    let pruned = Archive::prune_within(&all, &url, Scn::end_of_millis(millis(since.timestamp())), scope).await?;
+    let pruned = Archive::prune_within(&all, &url, Scn::end_of_millis(millis(since.timestamp())), scope, mode).await?;
     if let Some(list) = pruned.damaged_list {
         output.warn(&format!(
             "no attachments are pruned while the list {list} is damaged or lost: it goes with its backup"

@@ -50,8 +50,8 @@ pub struct ReadAttachment {
 }
 
 fn pointer(text: &str) -> Answer<PointerBuf> {
-    let parsed = PointerBuf::parse(text).ok().filter(|parsed| !parsed.is_root());
-    parsed.ok_or_else(|| malformed("name a field like /photo or /photos/0 (JSON Pointer)"))
+    let parsed = PointerBuf::parse(super::values::pointer(text)?).ok().filter(|parsed| !parsed.is_root());
+    parsed.ok_or_else(|| malformed("name a field like photo, photos.0 or /photos/0"))
 }
 
 fn malformed(detail: impl Into<String>) -> Problem {

@@ -13,6 +13,8 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use toml::de::{DeTable, DeValue};
 
 use super::Table;
+use super::output::safe_error;
+use super::secrets::hide_token_value;
 
 /// The command whose options can be in a file, and the option that names the file.
 const SERVE: &str = "serve";
@@ -83,15 +85,27 @@ pub fn parse(command: Command, prefix: &str) -> Parsed {
                 let reason = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
                 fail(&Error::Combination(reason.to_owned()))
             }
-            None => error.exit(),
+            None => fail_with_usage(error),
         },
     }
 }
 
 /// Ends the process without a usage message: the command line is not what is wrong.
 fn fail(error: &Error) -> ! {
-    super::remark(&format!("error: {error}"));
+    super::remark(&safe_error(&format!("error: {error}")));
     std::process::exit(1)
+}
+
+/// Also prints the help, which clap passes as an error.
+fn fail_with_usage(mut error: clap::Error) -> ! {
+    hide_token_value(&mut error);
+    let text = error.render().to_string();
+    let safe = safe_error(&text);
+    if safe == text {
+        error.exit()
+    }
+    super::remark(safe.trim_end());
+    std::process::exit(error.exit_code())
 }
 
 /// Collects the options in environment variables and in the file, without those on the command line.

@@ -17,7 +17,7 @@ use skerry_model::{CollectionName, DocumentKey, document};
 use skerry_query::{Answer, Find};
 
 use super::output::policy;
-use super::{Error, Output, Table, complete, patiently, plain, utc};
+use super::{Error, Output, Table, complete, patiently, plain, utc, values};
 use crate::bodies;
 use crate::client::{self, Client};
 
@@ -55,8 +55,8 @@ pub struct Settle {
     /// Key of the document
     #[arg(add = complete::keys())]
     key: DocumentKey,
-    /// Settle only the conflict at this JSON Pointer; '' is the whole document
-    #[arg(long, value_name = "POINTER")]
+    /// Settle only the conflict at this field, such as /stock/left or stock.left; '' is the whole document
+    #[arg(long, value_name = "POINTER", value_parser = values::pointer)]
     at: Option<String>,
     /// Choose the value of candidate N, by its number in `conflicts show`
     #[arg(long, requires = "at", conflicts_with_all = ["value", "remove"], value_name = "N")]
@@ -164,21 +164,24 @@ impl Settle {
     }
 }
 
-/// Prints while it reads, because a collection can have any number of conflicts.
+/// Prints a page at a time, because a collection can have any number of conflicts.
 async fn list(client: &Client, collections: &[CollectionName], output: Output) -> Result<(), Error> {
     let mut table = Table::new(&["DOCUMENT", "CONFLICTS", "WAITING"]);
     let mut found = 0;
     let mut print = |lines: Vec<Line>| {
-        found += lines.len();
         for line in &lines {
+            found += 1;
             if output.is_json() {
                 output.show(line, |_| String::new())?;
             } else {
                 let waiting = if line.waiting { "for a person" } else { "no, decided" };
                 table.row([&format!("{}/{}", line.collection, line.key), &line.conflicts, &waiting]);
+                if found % SCAN_LIMIT_MAX == 0 {
+                    output.line(&table.drain())?;
+                }
             }
         }
-        if output.is_json() || lines.is_empty() { Ok(()) } else { output.line(&std::mem::take(&mut table).to_string()) }
+        Ok::<_, Error>(())
     };
     for collection in collections {
         let mut waiting = patiently("looking for open conflicts", waiting_keys(client, collection)).await?;
@@ -206,6 +209,8 @@ async fn list(client: &Client, collections: &[CollectionName], output: Output) -
     }
     if found == 0 {
         output.note("no document has an open conflict");
+    } else if !output.is_json() && found % SCAN_LIMIT_MAX > 0 {
+        output.line(&table.drain())?;
     }
     Ok(())
 }

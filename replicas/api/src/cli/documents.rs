@@ -52,8 +52,8 @@ pub(super) struct State {
 /// The moment that a command reads.
 #[derive(Debug, Clone, Args)]
 pub struct Past {
-    /// Read what was there at this moment: a time such as 2026-03-29T14:03:00Z, an SCN or an ETag
-    #[arg(long, value_name = "MOMENT")]
+    /// Read what was there at this moment: a time such as 14:03, "2h ago" or 2026-03-29T14:03:00Z, an SCN or an ETag
+    #[arg(long, value_name = "MOMENT", value_parser = super::values::moment)]
     pub(super) as_of: Option<String>,
 }
 
@@ -204,6 +204,9 @@ pub struct Delete {
     /// Delete only if the document is at this version; * means any version
     #[arg(long, value_name = "ETAG")]
     if_match: Option<String>,
+    /// Delete nothing: show the document
+    #[arg(long, conflicts_with = "if_match")]
+    dry_run: bool,
     #[command(flatten)]
     wait: Wait,
 }
@@ -216,6 +219,10 @@ impl Delete {
     pub async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         let conditions = Conditions { if_match: self.if_match.as_deref().map(versions), if_none_match: None };
         let at = self.at.address();
+        if self.dry_run {
+            let read = patiently("reading", client.get(&at, Consistency::Linearizable)).await?;
+            return Ok(output.would(&format!("delete {at}: {}", excerpt(&read.view.to_string())))?);
+        }
         let written = patiently("deleting", self.wait.apply(client).delete(&at, &conditions)).await?;
         show_written(&written, &at, output)
     }

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use self::groups::GroupOptions;
 use super::documents::{State, excerpt, open};
 use super::output::{Output, Table, patiently, plain};
+use super::sample::{FieldUse, Sample};
 use super::{Error, Source, complete};
 use crate::client::{self, Client, Watch};
 use crate::limits::RECONNECT_PAUSE;
@@ -30,6 +31,9 @@ pub struct Find {
     /// The filter as JSON, such as '{"total": {"$gte": 10}}'; @FILE for a file, or - for standard input [default: all
     /// documents]
     filter: Option<Source>,
+    /// May stand before the filter, as in `erase`
+    #[arg(long = "where", hide = true)]
+    _where: bool,
     /// Find the documents with all words of this text, the best first. The last word may be incomplete
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     search: Option<String>,
@@ -125,6 +129,9 @@ impl Find {
             if is_first && !page.complete {
                 output.warn(INCOMPLETE);
             }
+            if is_first {
+                self.warn_of_doubtful_fields(client, page.documents.is_empty(), output).await;
+            }
             self.show(&page.documents, is_first, output)?;
             left = left.saturating_sub(u32::try_from(page.documents.len()).unwrap_or(u32::MAX));
             find.cursor = page.cursor;
@@ -135,6 +142,19 @@ impl Find {
                 output.note("more documents match: show them with --limit or --all");
                 return Ok(());
             }
+        }
+    }
+
+    /// A field that begins with a slash is probably a JSON Pointer, and a search may have failed for a wrong field.
+    async fn warn_of_doubtful_fields(&self, client: &Client, is_empty: bool, output: Output) {
+        let all = self.sort.iter().chain(self.fields.iter().flatten()).chain(&self.search_fields);
+        let is_doubtful = |field: &&String| {
+            field.trim_start_matches('-').starts_with('/') || (is_empty && self.search_fields.contains(field))
+        };
+        let doubtful = Vec::from_iter(all.filter(is_doubtful));
+        if !doubtful.is_empty() {
+            let sample = Sample::take(client, &self.collection).await;
+            doubtful.into_iter().for_each(|field| sample.warn(field, FieldUse::Any, output));
         }
     }
 
@@ -201,10 +221,12 @@ impl Find {
         if !self.watch {
             let answer =
                 patiently("grouping", client.group(&self.collection, &request, self.state.consistency())).await?;
+            self.groups.warn_of_empty_columns(client, &self.collection, &answer, output).await;
             return Ok(groups::show(&answer, columns, output)?);
         }
         let mut watch = client.watch_groups(&self.collection, &request);
         let mut answer = patiently("grouping", watch.next()).await?;
+        self.groups.warn_of_empty_columns(client, &self.collection, &answer, output).await;
         loop {
             groups::show(&answer, columns, output)?;
             if !output.is_json() {

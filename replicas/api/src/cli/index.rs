@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::find::field;
 use super::output::{Output, Table, patiently};
+use super::sample::{FieldUse, Sample};
 use super::{Error, complete};
 use crate::client::Client;
 
@@ -65,6 +66,8 @@ impl Index {
             Self::Create { collection, name, fields, no_wait } => {
                 let definition = IndexDefinition { name: name.clone(), fields: fields.clone() };
                 let created = patiently("creating", client.create_index(collection, &definition)).await?;
+                let sample = Sample::take(client, collection).await;
+                fields.iter().for_each(|field| sample.warn(field, FieldUse::Any, output));
                 let index = if *no_wait { created } else { until_ready(client, collection, created, output).await? };
                 output.show(&index, |index| format!("index {name} of {collection} is {}", state(index)))?;
                 if index.overflow > 0 {

@@ -8,14 +8,21 @@ pub mod config;
 mod conflicts;
 mod documents;
 mod find;
+#[doc(hidden)]
+pub mod help;
 mod http;
 mod index;
 pub mod logs;
 pub mod memory;
 mod output;
+#[doc(hidden)]
+pub mod sample;
+mod secrets;
 mod tokens;
 pub mod transfer;
 mod txn;
+#[doc(hidden)]
+pub mod values;
 mod watch;
 
 use std::io;
@@ -33,6 +40,8 @@ pub use self::documents::{Delete, Get, Past, Put, Scan, Wait, list_collections};
 pub use self::find::Find;
 pub use self::http::{HttpArguments, OriginArguments};
 pub use self::index::Index;
+#[doc(hidden)]
+pub use self::output::shell_word;
 pub use self::output::{Output, Table, fail, patiently, plain, remark, short, utc};
 pub use self::tokens::list_tokens;
 pub use self::txn::{Error as TxnError, Txn};
@@ -43,19 +52,19 @@ use crate::client::{self, Client};
 #[derive(Debug, Clone, Args)]
 pub struct Remote {
     /// URL of the node. Several URLs, separated by commas, are tried in order
-    #[arg(long, env = "SKERRY_URL", global = true, value_delimiter = ',', value_name = "URL")]
+    #[arg(long, env = "SKERRY_URL", global = true, help_heading = help::GLOBAL, value_delimiter = ',', value_name = "URL")]
     pub url: Vec<String>,
     /// File with the token of a guarded node. Without the option, the token is taken from SKERRY_TOKEN
-    #[arg(long, global = true, value_name = "@FILE")]
+    #[arg(long, global = true, help_heading = help::GLOBAL, value_name = "@FILE")]
     pub token: Option<TokenFile>,
     /// PEM file of the authority that signs the nodes' certificates [default: the public ones that the system trusts]
-    #[arg(long, env = "SKERRY_CA", global = true, value_name = "FILE")]
+    #[arg(long, env = "SKERRY_CA", global = true, help_heading = help::GLOBAL, value_name = "FILE")]
     pub ca: Option<PathBuf>,
-    /// Wait at most this many seconds for an answer
-    #[arg(long, global = true, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
+    /// Wait at most this long for an answer, such as 30 or 5m
+    #[arg(long, global = true, help_heading = help::GLOBAL, value_name = "SECONDS", value_parser = values::seconds::<u64>(1..=u64::MAX))]
     pub timeout: Option<u64>,
     /// Print JSON instead of text
-    #[arg(long, global = true)]
+    #[arg(long, global = true, help_heading = help::GLOBAL)]
     pub json: bool,
 }
 

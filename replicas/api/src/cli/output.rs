@@ -13,6 +13,7 @@ use skerry_model::PluginDigest;
 use skerry_model::problem::Problem;
 
 use super::logs::write_note;
+use super::secrets::without_secrets;
 use crate::problem::ProblemBody;
 
 /// The time after which a command that is still waiting shows a spinner.
@@ -92,13 +93,19 @@ impl Output {
     /// Prints a remark on standard error, unless the output is JSON.
     pub fn note(self, text: &str) {
         if !self.json {
-            write_note(text);
+            write_note(&for_terminal(text));
         }
     }
 
     /// Prints a warning on standard error, also when the output is JSON. The command continues.
     pub fn warn(self, text: &str) {
-        if self.is_traced { tracing::info!(warning = text, "a command warns") } else { write_note(text) }
+        if self.is_traced { tracing::info!(warning = text, "a command warns") } else { write_note(&for_terminal(text)) }
+    }
+
+    /// Prints the result of a dry run, such as `revoke the token till`.
+    #[doc(hidden)]
+    pub fn would(self, effect: &str) -> io::Result<()> {
+        self.show(&serde_json::json!({ "would": effect }), |_| format!("would {}", plain(effect)))
     }
 }
 
@@ -141,8 +148,20 @@ pub fn fail(error: &(dyn std::error::Error + 'static), problem: Option<&Problem>
         let failure = Failure { error: &sentence, problem: problem.map(ProblemBody::from) };
         serde_json::to_string(&failure).expect("its fields are texts and numbers")
     };
-    write_note(&if json { for_programs() } else { format!("error: {sentence}") });
+    write_note(&safe_error(&if json { for_programs() } else { format!("error: {sentence}") }));
     ExitCode::FAILURE
+}
+
+/// An error can repeat what the user has typed, and what a stranger has written.
+pub(super) fn safe_error(text: &str) -> String {
+    for_terminal(&without_secrets(text))
+}
+
+/// Quotes a text if a shell would not read it as one word.
+#[must_use]
+pub fn shell_word(text: impl fmt::Display) -> String {
+    let text = text.to_string();
+    shlex::try_quote(&text).map_or_else(|_| plain(&text), Cow::into_owned)
 }
 
 /// Removes the numbers that the operating system gives its errors, such as ` (os error 98)`.
@@ -155,7 +174,7 @@ fn without_codes(sentence: &str) -> String {
 /// Prints a remark on standard error, where a spinner may be turning.
 pub fn remark(text: &str) {
     let clear_line = if io::stderr().is_terminal() { "\r\x1b[K" } else { "" };
-    write_note(&format!("{clear_line}{text}"));
+    write_note(&format!("{clear_line}{}", for_terminal(text)));
 }
 
 /// Waits for `work`. After two seconds a spinner with the text `doing` appears on standard error.
@@ -205,13 +224,15 @@ const ALIGNED_CHARS_MAX: usize = 200;
 #[derive(Debug, Clone, Default)]
 pub struct Table {
     rows: Vec<Vec<String>>,
+    /// Those of the rows that are printed already.
+    widths_min: Vec<usize>,
 }
 
 impl Table {
     /// A table with these headings.
     #[must_use]
     pub fn new(headings: &[&str]) -> Self {
-        Self { rows: vec![headings.iter().map(|&heading| heading.to_owned()).collect()] }
+        Self { rows: vec![headings.iter().map(|&heading| heading.to_owned()).collect()], widths_min: Vec::new() }
     }
 
     /// Adds a row whose length is not fixed.
@@ -223,19 +244,31 @@ impl Table {
     pub fn row<const N: usize>(&mut self, cells: [&dyn fmt::Display; N]) {
         self.push(cells.iter().map(ToString::to_string));
     }
-}
 
-impl fmt::Display for Table {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Removes the rows, and returns their text. Later rows keep these columns where they fit.
+    pub(super) fn drain(&mut self) -> String {
+        let text = self.to_string();
+        *self = Self { rows: Vec::new(), widths_min: self.widths() };
+        text
+    }
+
+    fn widths(&self) -> Vec<usize> {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let width = |column: usize| {
             self.rows
                 .iter()
                 .filter_map(|row| row.get(column))
                 .map(|cell| cell.chars().count().min(ALIGNED_CHARS_MAX))
+                .chain(self.widths_min.get(column).copied())
                 .max()
         };
-        let widths: Vec<usize> = (0..columns).map(|column| width(column).unwrap_or(0)).collect();
+        (0..columns).map(|column| width(column).unwrap_or(0)).collect()
+    }
+}
+
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let widths = self.widths();
         for (at, row) in self.rows.iter().enumerate() {
             let cells = row.iter().zip(&widths).map(|(cell, &width)| format!("{cell:<width$}"));
             let line = cells.collect::<Vec<_>>().join("  ");
@@ -269,6 +302,9 @@ mod tests {
         table.row([&"lantern", &2]);
         table.row([&"é\u{1b}[2J", &10]);
         assert_eq!(table.to_string(), "KEY         N\nlantern     2\né\\u{1b}[2J  10");
+        table.drain();
+        table.row([&"a", &3]);
+        assert_eq!(table.to_string(), "a           3");
     }
 
     #[test]

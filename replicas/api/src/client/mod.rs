@@ -80,6 +80,8 @@ pub struct Client {
     connection: Connection,
     tls: Arc<ClientConfig>,
     nodes: Arc<[String]>,
+    /// Differs from `nodes` for an admin socket.
+    given_urls: Arc<[String]>,
     preferred: Arc<AtomicUsize>,
     /// Sent with every request.
     headers: HeaderMap,
@@ -132,6 +134,7 @@ impl Client {
         Ok(Self {
             connection: Connection::Network(http),
             tls: Arc::new(tls),
+            given_urls: if socket.is_some() { urls.into() } else { nodes.clone().into() },
             nodes: nodes.into(),
             preferred: Arc::default(),
             headers: token.map(bearer).transpose()?.into_iter().map(|token| (AUTHORIZATION, token)).collect(),
@@ -203,6 +206,13 @@ impl Client {
     #[must_use]
     pub fn nodes(&self) -> &[String] {
         &self.nodes
+    }
+
+    /// The URLs with which another client reaches the same nodes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn given_urls(&self) -> &[String] {
+        &self.given_urls
     }
 
     /// The node that answered last, or else the first one.
@@ -799,7 +809,9 @@ impl Client {
 /// # Errors
 /// [`Error::Url`].
 pub fn base_url(url: &str) -> Result<String, Error> {
-    let refused = || Error::Url { found: url.to_owned() };
+    // The text before an @ may be a password.
+    let refused =
+        || Error::Url { found: url.rsplit_once('@').map_or_else(|| url.to_owned(), |(_, rest)| format!("…@{rest}")) };
     let parsed = reqwest::Url::parse(url).map_err(|_| refused())?;
     let plain = matches!(parsed.scheme(), "http" | "https") && parsed.path() == "/" && parsed.query().is_none();
     if !plain || !parsed.has_host() {

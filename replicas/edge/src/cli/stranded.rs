@@ -23,6 +23,7 @@ use crate::{Address, Attachment};
 #[derive(Debug, Subcommand)]
 pub(super) enum Stranded {
     /// List the stranded changes and why the core refused them
+    #[command(after_help = "Example:\n  skerry-edge stranded list")]
     List,
     /// Show one stranded change or transaction in full
     #[command(after_help = "Example:\n  skerry-edge stranded show 0.17")]
@@ -31,15 +32,24 @@ pub(super) enum Stranded {
         id: String,
     },
     /// Export all stranded changes, one line of JSON for each
+    #[command(after_help = "Example:\n  skerry-edge stranded export --out stranded.ndjson")]
     Export {
         /// New file to write to. Attachments go into the folder FILE.attachments [default: standard output]
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
     },
     /// Write changes again, to the documents as they are now. A transaction is retried whole
+    #[command(after_help = "Example:\n  skerry-edge stranded retry 0.17")]
     Retry(Which),
     /// Delete changes for good. A transaction is deleted whole
-    Discard(Which),
+    #[command(after_help = "Example:\n  skerry-edge stranded discard --all --dry-run")]
+    Discard {
+        #[command(flatten)]
+        which: Which,
+        /// Delete nothing: name the changes and their documents
+        #[arg(long)]
+        dry_run: bool,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -85,7 +95,14 @@ impl Stranded {
                 Ok(())
             }
             Self::Retry(which) => which.each(client, output, StrandedAction::Retry).await,
-            Self::Discard(which) => which.each(client, output, StrandedAction::Discard).await,
+            Self::Discard { which, dry_run: true } => {
+                for id in which.ids(client).await? {
+                    output
+                        .would(&format!("discard {id} for {}", document(&client.stranded_entry(&id).await?.change)))?;
+                }
+                Ok(())
+            }
+            Self::Discard { which, dry_run: false } => which.each(client, output, StrandedAction::Discard).await,
         }
     }
 }
@@ -169,11 +186,14 @@ async fn export_files(
 }
 
 impl Which {
+    async fn ids(&self, client: &Client) -> Result<Vec<String>, Error> {
+        if self.all { all(client).await } else { Ok(self.ids.clone()) }
+    }
+
     async fn each(&self, client: &Client, output: Output, action: fn(String) -> StrandedAction) -> Result<(), Error> {
-        // A change that is retried may be refused again at once, under another id. That one is not tried again.
-        let ids = if self.all { all(client).await? } else { self.ids.clone() };
         let mut refused = 0;
-        for id in ids {
+        // A change that is retried may be refused again at once, under another id. That one is not tried again.
+        for id in self.ids(client).await? {
             refused += usize::from(!decide(client, output, action(id.clone()), &id).await?);
         }
         if refused > 0 { Err(Error::Stranded { refused }) } else { Ok(()) }

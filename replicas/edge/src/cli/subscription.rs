@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 use skerry_api::bodies::{All, Holds, SubscriptionBody};
 use skerry_api::cli::Output;
+use skerry_api::cli::sample::warn_of_selectors;
 use skerry_api::client::Client;
 use skerry_channel::selection::{BadSelection, Scope};
 
@@ -12,13 +13,16 @@ use super::Error;
 #[derive(Debug, Subcommand)]
 pub(super) enum Holding {
     /// Show what the edge holds
+    #[command(after_help = "Example:\n  skerry-edge subscription show")]
     Show,
     /// Hold only these collections, or parts of them
     #[command(after_help = "Example:\n  skerry-edge subscription set items orders/eu-")]
     Set(Set),
     /// Hold more collections, or parts of them
+    #[command(after_help = "Example:\n  skerry-edge subscription add orders:status=open")]
     Add(Entries),
     /// Stop holding collections, or parts of them. Their documents are deleted once all changes made here are sent
+    #[command(after_help = "Example:\n  skerry-edge subscription remove items --dry-run")]
     Remove(Entries),
 }
 
@@ -35,6 +39,9 @@ pub(super) struct Set {
     /// All documents, also in collections that are created later
     #[arg(long)]
     all: bool,
+    /// Change nothing, and show what the edge would hold
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Debug, Args)]
@@ -42,6 +49,9 @@ pub(super) struct Entries {
     /// A collection, or a part of it: orders/eu- by keys, orders:status=open by fields
     #[arg(value_name = "COLLECTION[/PREFIX]", required = true)]
     entries: Vec<Scope>,
+    /// Change nothing, and show what the edge would hold
+    #[arg(long)]
+    dry_run: bool,
 }
 
 impl Holding {
@@ -50,11 +60,11 @@ impl Holding {
             Self::Show => return Ok(output.show(&client.subscription().await?, people)?),
             Self::Set(Set { all: true, .. }) => Holds::All(All::All),
             Self::Set(Set { entries, .. }) => Holds::Only(names(entries)),
-            Self::Add(Entries { entries }) => match client.subscription().await?.subscription {
+            Self::Add(Entries { entries, .. }) => match client.subscription().await?.subscription {
                 Holds::All(all) => Holds::All(all),
                 Holds::Only(held) => Holds::Only([held, names(entries)].concat()),
             },
-            Self::Remove(Entries { entries }) => match client.subscription().await?.subscription {
+            Self::Remove(Entries { entries, .. }) => match client.subscription().await?.subscription {
                 Holds::All(_) => return Err(Error::HoldsAll),
                 Holds::Only(held) => {
                     let removed = names(entries);
@@ -65,8 +75,17 @@ impl Holding {
                 }
             },
         };
-        let subscribed = client.subscribe(&SubscriptionBody { subscription: wanted }).await?;
-        Ok(output.show(&subscribed, people)?)
+        let wanted = SubscriptionBody { subscription: wanted };
+        if let Self::Set(Set { entries, .. }) | Self::Add(Entries { entries, .. }) = self {
+            warn_of_selectors(client, entries.clone(), output).await;
+        }
+        if let Self::Set(Set { dry_run: true, .. })
+        | Self::Add(Entries { dry_run: true, .. })
+        | Self::Remove(Entries { dry_run: true, .. }) = self
+        {
+            return Ok(output.would(&format!("hold {}", people(&wanted).replace('\n', ", ")))?);
+        }
+        Ok(output.show(&client.subscribe(&wanted).await?, people)?)
     }
 }
 

@@ -1,10 +1,10 @@
 //! `skerry-edge token`: create, list and revoke the tokens of an edge.
 
 use clap::Subcommand;
-use skerry_api::bodies::{NewToken, TOKEN_DAYS_MAX, TokenCreated};
+use skerry_api::bodies::{NewToken, TokenCreated};
 use skerry_api::cli::{self, Output, list_tokens, patiently};
 use skerry_api::client::Client;
-use skerry_channel::rights::Right;
+use skerry_channel::rights::{AnyRight, BadRight, Right};
 use skerry_model::TokenName;
 
 #[derive(Debug, Subcommand)]
@@ -18,10 +18,10 @@ pub(super) enum Token {
         name: TokenName,
         /// What its owner may do at this edge: read, write, read:COLLECTION[/PREFIX], write:COLLECTION[/PREFIX], monitor
         /// or admin. Repeat the option for more rights
-        #[arg(long, required = true, value_name = "RIGHT")]
+        #[arg(long, required = true, value_name = "RIGHT", value_parser = right)]
         may: Vec<Right>,
         /// Number of days after which the token expires [default: it does not expire]
-        #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=i64::from(TOKEN_DAYS_MAX)))]
+        #[arg(long, value_name = "DAYS", value_parser = cli::values::token_days)]
         days: Option<u32>,
     },
     /// List all tokens, without their secrets
@@ -32,7 +32,17 @@ pub(super) enum Token {
     Revoke {
         /// Name of the token
         name: TokenName,
+        /// Change nothing, and say what would happen
+        #[arg(long)]
+        dry_run: bool,
     },
+}
+
+fn right(text: &str) -> Result<Right, String> {
+    match text.parse::<AnyRight>() {
+        Ok(right) if !right.is_plain() => Err("the tokens of an edge have no roles and no selectors".to_owned()),
+        _ => text.parse().map_err(|error: BadRight| error.to_string()),
+    }
 }
 
 impl Token {
@@ -45,7 +55,15 @@ impl Token {
                 Ok(output.show(&created, |created: &TokenCreated| created.secret.clone())?)
             }
             Self::List => list_tokens(client, output).await,
-            Self::Revoke { name } => {
+            Self::Revoke { name, dry_run: true } => {
+                let exists = client.tokens().await?.tokens.iter().any(|token| token.name == *name);
+                Ok(output.would(&if exists {
+                    format!("revoke the token {name}")
+                } else {
+                    format!("fail: there is no token {name}")
+                })?)
+            }
+            Self::Revoke { name, dry_run: false } => {
                 patiently("revoking", client.revoke_token(name)).await?;
                 Ok(output.line(&format!("revoked token {name}"))?)
             }

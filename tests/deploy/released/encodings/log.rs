@@ -68,6 +68,7 @@ pub(super) fn steps() -> Vec<(&'static str, SettingStep)> {
         timeline: TIMELINE,
         is_restored: false,
         even_with_questions: false,
+        times: skerry_query::ExpiryTimes::OnlyUtc,
     };
     let paused = Some(Expiry { is_restored: true, ..expiry.clone() });
     let parts = vec![

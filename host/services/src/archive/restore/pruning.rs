@@ -17,6 +17,13 @@ pub enum PruneScope {
     Only(Timeline),
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PruneMode {
+    Delete,
+    /// A dry run. It leaves out the attached files, because they are found by the lists that remain afterwards.
+    Count,
+}
+
 #[derive(Debug, Default)]
 pub struct Pruned {
     /// A file counts as one object.
@@ -37,12 +44,18 @@ impl Archive {
     /// [`Error::Store`]. [`Error::Damaged`] after all other timelines are pruned.
     pub async fn prune(all: &[Self], since: Scn, running: Option<Timeline>) -> Result<u64, Error> {
         let scope = running.map_or(PruneScope::Archive, PruneScope::Beside);
-        Ok(Self::prune_within(all, "the archive", since, scope).await?.objects)
+        Ok(Self::prune_within(all, "the archive", since, scope, PruneMode::Delete).await?.objects)
     }
 
     /// Like [`Self::prune`]. `url` names the archive in errors.
     #[doc(hidden)]
-    pub async fn prune_within(all: &[Self], url: &str, since: Scn, scope: PruneScope) -> Result<Pruned, Error> {
+    pub async fn prune_within(
+        all: &[Self],
+        url: &str,
+        since: Scn,
+        scope: PruneScope,
+        mode: PruneMode,
+    ) -> Result<Pruned, Error> {
         let only = if let PruneScope::Only(timeline) = scope { Some(timeline) } else { None };
         let mut deleted = 0;
         let mut damaged = None;
@@ -55,10 +68,13 @@ impl Archive {
                 damaged = Some(archive.timeline());
                 continue;
             }
-            deleted += archive.prune_timeline(since, next).await?;
+            deleted += archive.prune_timeline(since, next, mode).await?;
         }
         if let Some(timeline) = damaged {
             return Err(Error::Damaged(timeline));
+        }
+        if mode == PruneMode::Count {
+            return Ok(Pruned { objects: deleted, damaged_list: None });
         }
         let Some(any) = all.iter().find(|archive| !archive.logs.is_empty()) else { return Ok(Pruned::default()) };
         let folder = FileFolder::of_backups(any.store.clone(), url, any.cluster());
@@ -68,14 +84,16 @@ impl Archive {
     }
 
     /// `next` is the first moment of the timeline that has replaced this one.
-    async fn prune_timeline(&self, since: Scn, next: Option<Scn>) -> Result<u64, Error> {
+    async fn prune_timeline(&self, since: Scn, next: Option<Scn>, mode: PruneMode) -> Result<u64, Error> {
         let objects =
             Vec::from_iter(self.store.list(&self.line.to_string()).await?.into_iter().map(|object| object.name));
         let points = self.points.iter().map(|point| point.scn).collect();
         let unneeded = prune::unneeded(&prune::Content { objects: &objects, bases: &self.bases, points, next }, since);
         let (manifests, rest) = unneeded.split_at(unneeded.partition_point(|object| prune::is_manifest(object)));
-        self.store.delete_all(manifests).await?;
-        self.store.delete_all(rest).await?;
+        if mode == PruneMode::Delete {
+            self.store.delete_all(manifests).await?;
+            self.store.delete_all(rest).await?;
+        }
         Ok(unneeded.len() as u64)
     }
 }

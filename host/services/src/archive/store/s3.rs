@@ -146,7 +146,7 @@ impl Variables<'_> {
 
     fn time(&self, key: Key) -> Result<Option<Duration>> {
         self.parse(key, "a time such as 90s", |text| {
-            humantime::parse_duration(text).ok().filter(|time| !time.is_zero())
+            skerry_api::duration::parse(text).ok().filter(|time| !time.is_zero())
         })
     }
 

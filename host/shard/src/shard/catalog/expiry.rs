@@ -4,9 +4,10 @@ use serde::{Deserialize, Serialize};
 use skerry_model::policy::EngineKind;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{CollectionName, Timeline};
+use skerry_query::ExpiryTimes;
 
 use super::{Catalog, Error};
-use crate::shard::format::Format;
+use crate::shard::format::{Format, is_default};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Expiry {
@@ -21,6 +22,8 @@ pub struct Expiry {
     /// Otherwise a document stays while a resolver's question about it is open.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub even_with_questions: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub times: ExpiryTimes,
 }
 
 /// The expiry of a shared collection, as one cluster tells it to another. Linked clusters take the greatest entry.

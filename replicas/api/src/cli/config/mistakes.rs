@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Arg, ArgAction, Command};
 use toml::de::DeValue;
 
-/// The Jaro similarity from which an option is offered for an unknown name.
-const SIMILARITY_MIN: f64 = 0.8;
+use crate::cli::sample::nearest;
 
 /// Why a line is not TOML, if there is a better reason than that of the parser.
 pub(super) fn of_syntax(line: &str) -> Option<&'static str> {
@@ -35,13 +34,11 @@ pub(super) fn of_name(
     prefix: &str,
 ) -> String {
     let usual = name.trim_start_matches(prefix).trim_start_matches('-').to_lowercase().replace('_', "-");
-    let similarities = known.iter().map(|long| (strsim::jaro(long, &usual), long));
-    let nearest = similarities.max_by(|one, other| one.0.total_cmp(&other.0));
     let is_option = serve.into_iter().flat_map(Command::get_arguments).any(|option| option.get_long() == Some(name));
-    let advice = match nearest {
+    let advice = match nearest(&usual, known.iter().map(|long| (long, long))) {
         _ if value.is_table() => ": the file has no sections, all options are at its top level".to_owned(),
         _ if is_option => format!(" in a file: give --{name} on the command line"),
-        Some((similarity, long)) if similarity >= SIMILARITY_MIN => format!(": did you mean {long}?"),
+        Some(long) => format!(": did you mean {long}?"),
         _ => String::new(),
     };
     format!("there is no option {name:?}{advice}")
@@ -53,14 +50,13 @@ pub(super) fn of_values(long: &str, option: &Arg, values: &[String]) -> Option<S
         return Some(format!("{long} takes one value, not a list"));
     }
     let value = values.first().filter(|value| value.parse::<u64>().is_err())?;
-    let (unit, number) = match option.get_value_names()?.first()?.as_str() {
-        _ if option.get_value_parser().type_id() != std::any::TypeId::of::<u64>() => return None,
-        "SECONDS" => ("seconds", humantime::parse_duration(value).ok().map(|duration| duration.as_secs())),
-        "BYTES" => ("bytes", value.parse::<bytesize::ByteSize>().ok().map(|size| size.as_u64())),
-        _ => return None,
-    };
-    let advice = number.map(|number| format!(": write {number}")).unwrap_or_default();
-    Some(format!("{long} must be a whole number of {unit}, not {value:?}{advice}"))
+    let takes_bytes = option.get_value_names()?.first()? == "BYTES";
+    if !takes_bytes || option.get_value_parser().type_id() != std::any::TypeId::of::<u64>() {
+        return None;
+    }
+    let advice =
+        value.parse::<bytesize::ByteSize>().map(|size| format!(": write {}", size.as_u64())).unwrap_or_default();
+    Some(format!("{long} must be a whole number of bytes, not {value:?}{advice}"))
 }
 
 /// Refuses `~` and variables in a path, which only a shell expands. A folder that really has such a name stays usable.

@@ -6,7 +6,7 @@ use clap::Args;
 use jiff::tz::TimeZone;
 use skerry_files::{ColumnType, DecimalMark, Encoding, Format, Keys, Options, Separator, TableOptions};
 
-use super::dates::DateColumns;
+use super::dates::{DateColumns, check_spelling};
 
 const TABLES: &str = "Options for tables";
 
@@ -50,7 +50,7 @@ pub(super) struct FileArguments {
     #[arg(long = "date", value_name = "COLUMN=SPELLING", value_parser = date_column, help_heading = TABLES)]
     dates: Vec<(String, String)>,
     /// The zone of those dates, such as Europe/Berlin or UTC. They become times in UTC
-    #[arg(long, value_name = "NAME", value_parser = TimeZone::get, requires = "dates", help_heading = TABLES)]
+    #[arg(long, value_name = "NAME", value_parser = skerry_query::time_zone, requires = "dates", help_heading = TABLES)]
     time_zone: Option<TimeZone>,
     /// A text that counts as an empty cell, such as n/a. Repeat the option for more
     #[arg(long, value_name = "TEXT", help_heading = TABLES)]
@@ -68,11 +68,11 @@ fn typed_column(text: &str) -> Result<(String, ColumnType), &'static str> {
     Ok((name.to_owned(), kind.parse()?))
 }
 
-fn date_column(text: &str) -> Result<(String, String), &'static str> {
+fn date_column(text: &str) -> Result<(String, String), String> {
     let parts = text.rsplit_once('=').filter(|(_, spelling)| spelling.contains('%'));
-    parts
-        .map(|(name, spelling)| (name.to_owned(), spelling.to_owned()))
-        .ok_or("write the column and its spelling, such as sold=%d.%m.%Y")
+    let (name, spelling) = parts.ok_or("write the column and its spelling, such as sold=%d.%m.%Y")?;
+    check_spelling(spelling)?;
+    Ok((name.to_owned(), spelling.to_owned()))
 }
 
 impl FileArguments {

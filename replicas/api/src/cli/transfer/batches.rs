@@ -23,6 +23,14 @@ pub(super) struct Batch {
     pub(super) writes: Vec<PlannedWrite>,
 }
 
+impl Batch {
+    /// Takes the plan for each valid line, and returns the writes. A line without a write becomes invalid.
+    pub(super) fn accept(&mut self, planned: Vec<Result<PlannedWrite, RecordError>>) -> Vec<PlannedWrite> {
+        let valid = self.lines.iter_mut().map(|(_, key)| key).filter(|key| key.is_ok());
+        valid.zip(planned).filter_map(|(key, write)| write.map_err(|error| *key = Err(error)).ok()).collect()
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Batcher {
     waiting: VecDeque<Record>,

@@ -74,7 +74,7 @@ impl BulkChange<'_> {
         if known.spec.policy.engine(known.world) == EngineKind::State {
             output.warn("no undo is possible: the policy changes documents only by operations");
         } else if let (Some(writer), BulkMode::Write(place)) = (&mut run.writer, &mode) {
-            writer.journal = Some(begin_journal(target, place)?);
+            writer.journal = Some(begin_journal(source.client, target, place)?);
         }
         let fields = (matches!(self, Self::Delete) && !is_dry_run).then_some(&[][..]);
         let change = async |page| run.write(self.plan(source, page, &run).await?).await;
@@ -235,8 +235,13 @@ pub fn count_example(counter: &ProgressBar, output: Output, example: impl FnOnce
     counter.inc(1);
 }
 
-pub(super) fn begin_journal(collection: &CollectionName, place: &JournalPlace) -> Result<Journal, Error> {
-    Journal::create(collection, place).map_err(|source| Error::Write { path: place.folder.clone(), source })
+pub(super) fn begin_journal(
+    client: &Client,
+    collection: &CollectionName,
+    place: &JournalPlace,
+) -> Result<Journal, Error> {
+    Journal::create(client.given_urls(), collection, place)
+        .map_err(|source| Error::Write { path: place.folder.clone(), source })
 }
 
 pub(super) fn finish_journal(writer: &BatchWriter<'_>, output: Output) -> Option<String> {

@@ -1,4 +1,4 @@
-//! The types that a schema, or the present documents, give to the columns of a table.
+//! The types that a schema gives to the columns of a table.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,6 @@ use skerry_files::ColumnType;
 pub(super) fn field_types(root: &Value) -> BTreeMap<String, ColumnType> {
     let fields = parts(root, root).into_iter().filter_map(|part| part["properties"].as_object()).flatten();
     fields.filter_map(|(name, field)| Some((name.clone(), type_of(root, field)?))).collect()
-}
-
-/// The fields that are a text in each of these documents that has them. A patch must not make a number of a postal code.
-pub(super) fn text_fields(documents: impl Iterator<Item = skerry_files::Document>) -> BTreeMap<String, ColumnType> {
-    let mut is_text = BTreeMap::new();
-    for (name, value) in documents.flatten().filter(|(_, value)| !value.is_null()) {
-        *is_text.entry(name).or_insert(true) &= value.is_string();
-    }
-    is_text.into_iter().filter_map(|(name, is_text)| is_text.then_some((name, ColumnType::Text))).collect()
 }
 
 /// A subschema, and those that always apply with it.

@@ -1,21 +1,21 @@
 //! The command `import`. A thread reads the records, [`Batcher`] groups them, and [`BatchWriter`] sends a few batches at
 //! a time. Their results are reported in the order of the lines.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::Args;
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
-use skerry_files::{Document, Input, Record};
+use skerry_files::{Document, ExistingFields, Input, Record, RecordError};
 use skerry_model::CollectionName;
 use skerry_model::document::View;
 use skerry_model::policy::EngineKind;
+use skerry_query::Found;
 use skerry_schema::Schema;
 use tokio::time::Instant;
 
@@ -24,7 +24,7 @@ use super::arguments::FileArguments;
 use super::attachments::{Attachments, FolderArguments};
 use super::batches::Batcher;
 use super::bulk::{begin_journal, finish_journal};
-use super::field_types::{field_types, text_fields};
+use super::field_types::field_types;
 use super::input::{Chunks, read_records};
 use super::journal::{Journal, JournalPlace};
 use super::limits::{PREVIEW_CHARS_MAX, PREVIEW_DOCUMENTS};
@@ -33,6 +33,7 @@ use super::plan::{self, PlannedWrite, Seen};
 use super::tally::{Tally, documents};
 use super::writer::BatchWriter;
 use crate::cli::output::SPINNER_TICK;
+use crate::cli::sample::Sample;
 use crate::cli::{Output, complete, patiently, plain};
 use crate::client::{self, Client};
 
@@ -76,7 +77,7 @@ impl Import {
         if self.dry_run || client.sync_status().await.is_ok() {
             return self.run(client, output).await;
         }
-        let journal = begin_journal(&self.collection, &JournalPlace::of_user());
+        let journal = begin_journal(client, &self.collection, &JournalPlace::of_user());
         self.run_with(
             client,
             output,
@@ -124,28 +125,34 @@ impl Import {
         let template =
             client.collection(&self.collection).await.ok().and_then(|known| known.spec.template).unwrap_or_default();
         let attachments = self.folder.beside(Some(&self.file), client, &self.collection);
+        let existing = ExistingFields::of(&Sample::take(client, &self.collection).await.documents);
+        for column in self.reading.dates().without_times().filter(|column| existing.has_times(column)) {
+            output.warn(&format!(
+                "the times in {column:?} become dates, which no expiry reads; --time-zone keeps them times"
+            ));
+        }
         let planner = Planner {
+            unmatched: AtomicU64::new(0),
+            existing: Arc::new(if self.patch { existing.for_patches() } else { existing }),
             template,
             attachments,
             is_dry_run: self.dry_run,
             key_prefix: self.reading.key_prefix.as_deref().unwrap_or_default(),
             patched: self.patch.then_some(Matches { client, collection: &self.collection }),
         };
-        let mut known_types = BTreeMap::new();
-        if let Some(matches) = planner.patched {
-            // The writes report why they cannot be read.
-            let sample = pin!(matches.pages(&json!({}), None)).next().await.and_then(Result::ok);
-            known_types = text_fields(sample.iter().flatten().map(plan::content));
-        }
-        known_types.extend(types.unwrap_or_default());
         let bar = progress_bar(input.bytes());
+        let options = self.reading.clone().options(types.unwrap_or_default());
         let chunks =
-            read_records(input, self.reading.clone().options(known_types), self.reading.dates(), bar.clone(), output);
+            read_records(input, options, Arc::clone(&planner.existing), self.reading.dates(), bar.clone(), output);
         let mut tally = Tally::new(output, bar);
         if self.dry_run {
             check(chunks, &planner, schema.as_deref(), &mut tally).await?;
         } else {
             Self::write(chunks, (&planner, writer), &mut tally).await?;
+        }
+        if let unmatched @ 1.. = planner.unmatched.load(Ordering::Relaxed) {
+            let verb = if self.dry_run { "would create" } else { "create" };
+            tally.note(&format!("lines without a document to patch, which {verb} one: {unmatched}"));
         }
         planner.attachments.report(output);
         tally.finish(from, self.dry_run, if self.patch { "patches" } else { "replaces" })
@@ -190,7 +197,7 @@ impl Import {
                 in_flight.push_back(async move {
                     let began = Instant::now();
                     let results = match planner.plan(std::mem::take(&mut batch.writes)).await {
-                        Ok(writes) => writer.write(writes).await,
+                        Ok(planned) => writer.write(batch.accept(planned)).await,
                         Err(error) => Err(error.into()),
                     };
                     (batch, results, began.elapsed())
@@ -214,6 +221,7 @@ impl Import {
 
 /// Turns the documents of a file into writes.
 struct Planner<'a> {
+    existing: Arc<ExistingFields>,
     /// A second import must not remove what the first one got from here.
     template: Document,
     attachments: Attachments<'a>,
@@ -221,33 +229,45 @@ struct Planner<'a> {
     is_dry_run: bool,
     /// With `--patch`: the present documents.
     patched: Option<Matches<'a>>,
+    /// The patches that have found no document. A spreadsheet may have changed their keys.
+    unmatched: AtomicU64,
 }
 
 impl Planner<'_> {
-    async fn plan(&self, mut writes: Vec<PlannedWrite>) -> Result<Vec<PlannedWrite>, client::Error> {
+    /// A line is refused if a cell does not fit the document that it patches.
+    async fn plan(
+        &self,
+        mut writes: Vec<PlannedWrite>,
+    ) -> Result<Vec<Result<PlannedWrite, RecordError>>, client::Error> {
         for PlannedWrite { key, result, .. } in &mut writes {
             if let Some(document) = result {
                 self.attachments.import((key, self.key_prefix), document, self.is_dry_run).await?;
             }
         }
-        if let Some(matches) = self.patched {
-            let mut found = matches.look_up(&Vec::from_iter(writes.iter().map(|write| &write.key))).await?;
-            let patch = |it: PlannedWrite| {
-                let write = PlannedWrite::patching(it.key.clone(), found.get(&it.key), it.result.unwrap_or_default());
-                // In a dry run, a later line may have the same key.
-                if let (Some(found), Some(Ok(view))) = (found.get_mut(&it.key), write.result.as_ref().map(View::of)) {
-                    found.view = view;
-                }
-                write
-            };
-            writes = writes.into_iter().map(patch).collect();
-        }
-        for document in
-            writes.iter_mut().filter(|it| !matches!(it.seen, Seen::Version(_))).flat_map(|it| &mut it.result)
-        {
+        let mut planned: Vec<_> = match self.patched {
+            Some(matches) => {
+                let mut found = matches.look_up(&Vec::from_iter(writes.iter().map(|write| &write.key))).await?;
+                writes.into_iter().map(|write| self.patch(found.get_mut(&write.key), write)).collect()
+            }
+            None => writes.into_iter().map(Ok).collect(),
+        };
+        let creating = planned.iter_mut().flatten().filter(|it| !matches!(it.seen, Seen::Version(_)));
+        for document in creating.flat_map(|it| &mut it.result) {
             plan::complete(document, &self.template);
         }
-        Ok(writes)
+        Ok(planned)
+    }
+
+    fn patch(&self, found: Option<&mut Found>, line: PlannedWrite) -> Result<PlannedWrite, RecordError> {
+        let mut patch = line.result.unwrap_or_default();
+        self.existing.convert(&mut patch, found.as_deref().map(plan::content).as_ref())?;
+        let write = PlannedWrite::patching(line.key, found.as_deref(), patch);
+        self.unmatched.fetch_add(found.is_none().into(), Ordering::Relaxed);
+        // In a dry run, a later line may have the same key.
+        if let (Some(found), Some(Ok(view))) = (found, write.result.as_ref().map(View::of)) {
+            found.view = view;
+        }
+        Ok(write)
     }
 }
 
@@ -258,18 +278,17 @@ async fn check(
     schema: Option<&Schema>,
     tally: &mut Tally,
 ) -> Result<(), Error> {
-    let mut created = 0;
     while let Some(chunk) = chunks.recv().await {
         let mut records = tally.open(chunk);
         let valid = records.iter_mut().flat_map(|record| &mut record.content);
         let writes =
             valid.map(|(key, document)| PlannedWrite::new(key.clone(), Seen::Anything, Some(std::mem::take(document))));
         let writes = planner.plan(writes.collect()).await?;
-        created += writes.iter().filter(|write| write.seen == Seen::NoDocument).count();
-        let mut results = writes.into_iter().flat_map(|write| write.result);
+        let mut writes = writes.into_iter();
         for Record { line, content, .. } in records {
             let checked = content.map_err(|error| error.to_string()).and_then(|(key, _)| {
-                let document = results.next().expect("each valid record has a write");
+                let write = writes.next().expect("each valid record has a write").map_err(|error| error.to_string())?;
+                let document = write.result.unwrap_or_default();
                 let view = View::of(&document).map_err(|error| error.to_string())?;
                 schema
                     .map_or(Ok(()), |schema| schema.check_write(None, Some(&view)))
@@ -289,9 +308,6 @@ async fn check(
             }
         }
         tally.show_progress();
-    }
-    if created > 0 {
-        tally.note(&format!("lines without a document to patch, which would create one: {created}"));
     }
     Ok(())
 }

@@ -3,9 +3,10 @@
 use std::cell::RefCell;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 
 use indicatif::ProgressBar;
-use skerry_files::{Error, Event, Input, Options, Record};
+use skerry_files::{Error, Event, ExistingFields, Input, Options, Record};
 use tokio::sync::mpsc;
 
 use super::dates::DateColumns;
@@ -26,6 +27,7 @@ pub(super) type Chunks = mpsc::Receiver<Chunk>;
 pub(super) fn read_records(
     input: Input,
     options: Options,
+    existing: Arc<ExistingFields>,
     dates: DateColumns,
     bar: ProgressBar,
     output: Output,
@@ -33,7 +35,7 @@ pub(super) fn read_records(
     let (chunks, receiver) = mpsc::channel(CHUNKS_AHEAD);
     std::thread::spawn(move || {
         let sender = RefCell::new(ChunkSender { chunks, records: Vec::new(), bytes: 0, dates, bar, output });
-        let read = || skerry_files::read(input, &options, &|event| sender.borrow_mut().take(event));
+        let read = || skerry_files::read_into(input, &options, &existing, &|event| sender.borrow_mut().take(event));
         // A panic must not look like the end of the file.
         let ended = catch_unwind(AssertUnwindSafe(read));
         let ended = ended.unwrap_or_else(|_| Err(io::Error::other("the reader has failed").into()));

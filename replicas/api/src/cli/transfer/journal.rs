@@ -25,6 +25,9 @@ pub(super) struct Header {
     pub(super) collection: CollectionName,
     /// In milliseconds since 1970.
     pub(super) began: i64,
+    /// The nodes that the run has written to. Older journals name none.
+    #[serde(default)]
+    pub(super) urls: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -98,6 +101,7 @@ pub(super) fn folder() -> PathBuf {
 impl Journal {
     /// Also deletes the old journals.
     pub(super) fn create(
+        urls: &[String],
         collection: &CollectionName,
         JournalPlace { folder, now_ms }: &JournalPlace,
     ) -> io::Result<Self> {
@@ -119,7 +123,10 @@ impl Journal {
         let id = format!("{collection}-{}-{}", now.strftime("%Y%m%d-%H%M%S"), std::process::id());
         let path = folder.join(&id);
         let mut file = File::create_new(&path)?;
-        append(&mut file, &Header { collection: collection.clone(), began: now.as_millisecond() })?;
+        append(
+            &mut file,
+            &Header { collection: collection.clone(), began: now.as_millisecond(), urls: urls.to_vec() },
+        )?;
         Ok(Self { id, path, state: Mutex::new(Appender { file, batches: 0, empty: 0 }) })
     }
 

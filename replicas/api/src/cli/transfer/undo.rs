@@ -30,7 +30,8 @@ const UNKNOWN_ID: &str = "this user has no such id on this machine: `skerry undo
 
 /// Undo one import or bulk change, and keep all later writes
 ///
-/// It needs the old versions, so it works within the history window of the core. It can be repeated.
+/// It needs the old versions, so it works within the history window of the core. It can be repeated. Without --url, it goes to the
+/// nodes that got the change.
 #[derive(Debug, Clone, Args)]
 pub struct Undo {
     /// The id that the command has printed. Without one, list the ids on this machine
@@ -49,10 +50,18 @@ struct Past {
 }
 
 impl Undo {
+    /// The nodes that got the change. Empty if its journal does not say.
+    #[must_use]
+    pub fn urls(&self) -> Vec<String> {
+        let opened = self.id.as_ref().and_then(|id| Batches::open(&journal::folder().join(id)).ok());
+        opened.map(|(header, _)| header.urls).unwrap_or_default()
+    }
+
     pub async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         let Some(id) = &self.id else {
             let files = std::fs::read_dir(journal::folder()).into_iter().flatten().flatten();
-            let ids: BTreeSet<_> = files.filter_map(|file| file.file_name().into_string().ok()).collect();
+            let is_id = |name: &String| !name.starts_with('.') && name.ends_with(|last: char| last.is_ascii_digit());
+            let ids: BTreeSet<_> = files.filter_map(|file| file.file_name().into_string().ok()).filter(is_id).collect();
             return output.show(&Vec::from_iter(ids), |ids| ids.join("\n")).map_err(Error::Output);
         };
         let path = journal::folder().join(id);

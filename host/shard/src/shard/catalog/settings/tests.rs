@@ -36,6 +36,7 @@ fn every_setting() -> CollectionSettings {
         expiry: Some(Expiry {
             field: "closed".to_owned(),
             after_seconds: 9,
+            times: skerry_query::ExpiryTimes::AnyOffset,
             timeline: TIMELINE,
             is_restored: true,
             even_with_questions: true,

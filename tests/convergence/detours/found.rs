@@ -113,3 +113,12 @@ fn a_count_that_a_linked_removal_uncovers_brings_no_line_back() {
     let own = [CountLine(0), RemoveLine(0)].map(|action| (action, Form::Put, 1));
     check(Setup::of("lww"), Detour::Link { after: 1 }, &own, &[CountLine(0), CountLine(0), RemoveLine(0)]);
 }
+
+#[test]
+fn a_value_that_a_linked_removal_uncovers_yields_under_a_resolver_too() {
+    let own = [Set(0), Set(1), Remove(1)].map(|action| (action, Form::Put, 1));
+    check(Setup::of(STOCK), Detour::Link { after: 1 }, &own, &[Set(1), Remove(1)]);
+    for later in [Remove(1), Set(1)] {
+        check(Setup { life: Life::CreatedTwice, ..Setup::of(STOCK) }, Detour::Link { after: 0 }, &own[1..], &[later]);
+    }
+}

@@ -278,7 +278,7 @@ impl Case {
         let (lines, fields): (Vec<_>, Vec<_>) = removed.into_iter().partition(|it| matches!(it, Action::CountLine(_)));
         detour.leave_out(&lines);
         direct.leave_out(&lines);
-        if self.setup.policy == "lww" {
+        if self.setup.policy == "lww" || (self.setup.policy == STOCK && matches!(self.detour, Detour::Link { .. })) {
             assert_eq!(detour.shown(), direct.shown());
         }
         detour.leave_out(&fields);

@@ -169,7 +169,8 @@ impl<'a> Whole<'a> {
         let pasts = self.history.pasts;
         let content = |heads: &[usize]| self.content(&pasts.graph.hashes(heads), Order::Lww).ok();
         let heads = pasts.latest(included.clone());
-        let both = self.walk(&pasts.graph.hashes(&[&heads[..], &[last]].concat()), Order::Lww).ok()?;
+        let marks = self.marks_of_returns(&(included | &*pasts.of(last)));
+        let both = self.walk(&pasts.graph.hashes(&[&heads[..], &[last], &marks].concat()), Order::Lww).ok()?;
         let is_rewritten = |entry: &Entry| matches!(&entry.content, Content::Object(creations, _) if !pasts.graph.containers[creations[0]].is_fresh);
         let lists = both.places.iter().filter(|site| {
             base.and_then(|base| base.pointer(&site.path)).is_some_and(Value::is_array)
@@ -178,6 +179,16 @@ impl<'a> Whole<'a> {
         let unmerged = lists.map(|site| document::steps(&site.path)).chain(both.doubles.iter().map(Double::list));
         let contents = [content(&heads)?, content(&[last])?, both.settle(&|_| None).into()];
         Some(TreeMerge { contents, unmerged: unmerged.collect() })
+    }
+
+    /// The changes that say of one of these `writes` that it only brings a value back. Each follows its write, so it is missing from
+    /// a side that ends with that write.
+    fn marks_of_returns(&self, writes: &ChangeSet) -> Vec<usize> {
+        let all = self.history.pasts.graph.registers.iter().flat_map(|register| &register.details().returns);
+        let is_missing = |(mark, write): &&(usize, usize)| {
+            writes.contains(*write) && !writes.contains(*mark) && self.history.merger.counts(*mark)
+        };
+        all.filter(is_missing).map(|(mark, _)| *mark).collect()
     }
 
     fn lww(

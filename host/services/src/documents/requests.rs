@@ -135,7 +135,7 @@ impl DocumentService {
                 await_writers().await
             }
             Consistency::MaxStaleness(time) => {
-                let staleness = skerry_api::duration::parse(&time).ok();
+                let staleness = skerry_api::duration::parse(time).ok();
                 let malformed = || {
                     let detail = format!("max_staleness is {time:?}, but must be a duration such as 2s or 500ms");
                     Problem::new(ProblemKind::Malformed, detail)

@@ -75,7 +75,8 @@ fn a_text_is_found_as_people_type_it() {
 /// Stored entries depend on this.
 #[test]
 fn the_words_of_each_character_never_change() {
-    let digest = |split: fn(&str, &mut dyn FnMut(&str)), [before, behind]: [&str; 2]| {
+    type Split = fn(&str, &mut dyn FnMut(&str));
+    let digest = |split: Split, [before, behind]: [&str; 2]| {
         let mut all = SipHasher24::new();
         for character in ('\0'..'\u{32400}').chain('\u{e0000}'..'\u{e0200}') {
             split(&format!("{before}{character}{behind}"), &mut |word| all.write(&[word.as_bytes(), b" "].concat()));

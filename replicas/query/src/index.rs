@@ -89,7 +89,7 @@ impl Index {
         })
     }
 
-    /// The same index with the entries that release 0.4 stores. They differ only in a word index.
+    /// Gives a word index the entries that release 0.4 stores. Any other index stays as it is.
     #[doc(hidden)]
     #[must_use]
     pub fn with_outdated_words(self) -> Self {

@@ -18,9 +18,6 @@ function entryText({ collection, prefix = "", where = {}, ...others }: Subscript
   checkText(prefix, "the prefix in a subscription");
   if (/[:/]/.test(collection)) throw failure("malformed", `${JSON.stringify(collection)} is no name of a collection`);
   const pairs = Object.entries(where).map(([field, value]) => {
-    if (typeof value === "number" || typeof value === "boolean") {
-      return `$${typeof value}(${encodeURIComponent(field)})=${String(value)}`;
-    }
     checkText(value, `the value of ${field} in a subscription`);
     return `${encodeURIComponent(field)}=${encodeURIComponent(value)}`;
   });

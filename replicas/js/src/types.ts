@@ -11,11 +11,14 @@ export interface JsonObject {
 /** `"all"`, or a list of `"COLLECTION"` and `"COLLECTION/KEY-PREFIX"`. */
 export type Subscription = "all" | string[];
 
-/** A part of a collection. Each field in `where` must be that value, or a list that contains it. */
+/**
+ * A part of a collection. Each field in `where` must be that string, or a list that contains it. For other types, write
+ * `{ "$number(shop)": "7", "$boolean(done)": "false" }`.
+ */
 export interface SubscriptionEntry {
   collection: string;
   prefix?: string;
-  where?: Record<string, string | number | boolean>;
+  where?: Record<string, string>;
 }
 
 /** A subscription that can also select documents by their fields. */

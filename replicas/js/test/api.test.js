@@ -175,6 +175,8 @@ onBoth("groups and searches include offline writes, also live", "json", async ({
   assert.deepEqual(sold.groups, [{ "lines[].sku": "hose", sold: 4 }]);
   const days = await group(orders, { prefix: "b", by: ["$day(at)"], offset: "+01:00" });
   assert.deepEqual(days.groups, [{ "$day(at)": "2026-03-02" }]);
+  const hours = await group(orders, { prefix: "b", by: ["$hour(at)"], timeZone: "Europe/Berlin" });
+  assert.deepEqual(hours.groups, [{ "$hour(at)": "2026-03-02T00" }]);
   await assert.rejects(group(orders, { values: { middle: { $median: "price" } } }), { type: "malformed" });
 
   await app.edge.setOnline(true);

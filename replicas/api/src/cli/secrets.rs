@@ -19,7 +19,10 @@ pub(super) fn without_secrets(text: &str) -> String {
 /// The value of an option for a token is hidden whatever it looks like.
 pub(super) fn hide_token_value(error: &mut clap::Error) {
     let is_token = |option: &String| option.starts_with("--token ") || option.starts_with("--peer-token ");
-    if matches!(error.get(ContextKind::InvalidArg), Some(ContextValue::String(option)) if is_token(option)) {
+    let has_value =
+        matches!(error.get(ContextKind::InvalidValue), Some(ContextValue::String(value)) if !value.is_empty());
+    if has_value && matches!(error.get(ContextKind::InvalidArg), Some(ContextValue::String(option)) if is_token(option))
+    {
         error.insert(ContextKind::InvalidValue, ContextValue::String(HIDDEN.to_owned()));
     }
 }

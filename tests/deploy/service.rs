@@ -65,7 +65,7 @@ fn usual_mistakes_in_a_configuration_get_advice() {
     check_refused("node-id: 1", "must be TOML");
     check_refused("node-id\u{a0}= 1", "no-break");
     check_refused("node-id = [1, 2]", "takes one value");
-    check_refused("rejoin-window = \"2h\"", "a whole number of seconds, not \"2h\": write 7200");
+    check_refused("rejoin-window = \"2 hurs\"", "write a number of seconds, or a duration such as 24h");
     check_refused("data = \"$HOME/db\"", "line 1: $HOME in $HOME/db is not expanded");
     let without_scheme = "replica = \"a\"\ndata = \"a\"\ncore = \"localhost:7400\"";
     let said = checked(BINARIES.edge, without_scheme, ("SKERRY_HISTORY", "90"), &[]).unwrap_err();

@@ -103,13 +103,21 @@ impl Case {
         let [_, at_core] = self.creations();
         let is_in_vain = |(at, own): (usize, &Edit)| {
             let is_count = matches!(own.action, Action::CountLine(_));
-            let is_removal = matches!(own.action, Action::Remove(_) | Action::RemoveLine(_));
-            let is_in_vain_after =
-                |other: &Edit| own.action.removes(other.action) || (is_removal && own.action == other.action);
-            self.others.iter().chain(&at_core).any(is_in_vain_after)
+            self.others.iter().chain(&at_core).any(|other| own.action.removes(other.action))
+                || self.have_others_removed(own.action)
                 || (is_count && self.own[..at].iter().any(|earlier| earlier.action.removes(own.action)))
         };
         self.own.iter().enumerate().all(is_in_vain)
+    }
+
+    fn have_others_removed(&self, removal: Action) -> bool {
+        let have = |action: Action| self.others.iter().any(|other| other.action == action);
+        match removal {
+            Action::Remove(_) => have(removal),
+            Action::RemoveLine(_) => have(removal) || have(Action::ClearLines),
+            Action::ClearLines => (0..3).all(|line| self.have_others_removed(Action::RemoveLine(line))),
+            _ => false,
+        }
     }
 
     /// The values that the others write and then remove, and that the edge writes too.

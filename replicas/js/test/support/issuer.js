@@ -28,7 +28,7 @@ export async function startIssuer(owner, core, may) {
   const tokenFor = (sub, seconds = 600) => tokenWith({ sub }, seconds);
   await core.must("PUT", "/v1/issuers/app", { issuer, audience: "skerry", jwks: `${issuer}/keys`, may });
   const headers = { authorization: `Bearer ${tokenFor("probe")}` };
-  // The token gets 401 until the core has the keys. Then it is valid, but may not list all collections.
-  await until(async () => (await core.call("GET", "/v1/collections", undefined, headers)).status, 403);
+  // The token gets 401 until the core has the keys. Then it is valid, but may not list the tokens.
+  await until(async () => (await core.call("GET", "/v1/tokens", undefined, headers)).status, 403);
   return tokenFor;
 }

@@ -251,7 +251,8 @@ fn a_search_is_right_while_its_index_waits_for_the_upgrade_and_afterwards() {
     assert_eq!([find(&cluster, 0, "ab1234", "--count"), find(&cluster, 0, "3.5", "--count")], ["2", "1"]);
     assert_eq!(find(&cluster, 1, "ab 1234", "--count"), "2");
     let typed = ["token", "create", "till", "--may", "read:parts:$number(shop)=7"];
-    assert!(cluster.cli_at(0, &typed).unwrap_err().contains("upgraded"));
+    let refused = cluster.cli_at(0, &typed).unwrap_err();
+    assert!(refused.contains("selectors for numbers and booleans work once all nodes"), "{refused}");
     for node in 1..3 {
         restart(&mut cluster, node, BINARIES);
     }

@@ -110,7 +110,7 @@ impl Execution {
         }
     }
 
-    /// Names the indexes that are being built, or wait for that. A search that needs one of them may examine any number of documents, so
+    /// Names the indexes that are not built yet. A search that needs one of them may examine any number of documents, so
     /// that it still has its answer during an upgrade. The server limits its time instead.
     #[doc(hidden)]
     #[must_use]

@@ -96,7 +96,7 @@ impl Index {
         if self.words.is_empty() { self } else { Self { word_rules: WordRules::Outdated, ..self } }
     }
 
-    /// Such an index must be built again, and no query may use it.
+    /// Whether this word index has the entries of release 0.4. It must then be built again, and no query may use it.
     #[doc(hidden)]
     #[must_use]
     pub fn has_outdated_words(&self) -> bool {

@@ -28,7 +28,7 @@ pub(crate) struct Search {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WordRules {
     Current,
-    /// Those of release 0.4. No search can use such an index.
+    /// The rules of release 0.4. No search can use such an index.
     Outdated,
 }
 

@@ -20,7 +20,7 @@ pub struct WrittenTime {
 /// The times that an expiry reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub enum ExpiryTimes {
-    /// As in release 0.4. An upgrade must not delete the documents that have stayed so far.
+    /// Only times in UTC, as in release 0.4. So an upgrade deletes no document that the expiry has skipped so far.
     #[default]
     OnlyUtc,
     /// All of RFC 3339.

@@ -230,7 +230,7 @@ impl Store {
         Ok(Probe { is_versioned, refusal: deleted.await.err().map(|error| error.to_string()) })
     }
 
-    /// Whether the bucket may have old versions. If it does not tell, the answer comes from the version of this object.
+    /// Whether the bucket may have old versions. If its settings cannot be read, the version of the object `name` decides.
     pub(super) async fn keeps_versions(&self, name: &str) -> Result<bool, Error> {
         if let Medium::S3(bucket) = &self.medium
             && bucket.was_ever_versioned().await

@@ -4,7 +4,7 @@ use clap::Command;
 
 /// The heading of the options that every command takes.
 pub(super) const GLOBAL: &str = "Global options";
-/// Each word also finds a command that has another one of its row as its name.
+/// The words of one row are synonyms: a command that is named by one of them is also found by the others.
 const SYNONYMS: [&[&str]; 2] = [&["delete", "remove", "drop", "rm"], &["list", "ls"]];
 
 /// A subject such as `documents`, and the names of its commands.

@@ -224,7 +224,7 @@ const ALIGNED_CHARS_MAX: usize = 200;
 #[derive(Debug, Clone, Default)]
 pub struct Table {
     rows: Vec<Vec<String>>,
-    /// Those of the rows that are printed already.
+    /// The column widths of the rows that are printed already.
     widths_min: Vec<usize>,
 }
 

@@ -80,7 +80,7 @@ pub struct Client {
     connection: Connection,
     tls: Arc<ClientConfig>,
     nodes: Arc<[String]>,
-    /// Differs from `nodes` for an admin socket.
+    /// The URLs that the caller gave. They differ from `nodes` when the client uses an admin socket.
     given_urls: Arc<[String]>,
     preferred: Arc<AtomicUsize>,
     /// Sent with every request.

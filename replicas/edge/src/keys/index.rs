@@ -14,7 +14,7 @@ pub(crate) struct StoredIndex {
     pub(crate) number: u32,
     pub(crate) definition: IndexDefinition,
     pub(crate) phase: IndexPhase,
-    /// A word index of release 0.4 lacks this.
+    /// False for a word index that release 0.4 has stored, and for every other kind of index.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_current_words: bool,
 }

@@ -17,10 +17,11 @@ pub enum PruneScope {
     Only(Timeline),
 }
 
+/// Whether pruning deletes the old objects, or only counts them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PruneMode {
     Delete,
-    /// A dry run. It leaves out the attached files, because they are found by the lists that remain afterwards.
+    /// A dry run. The count leaves out attached files, because unused files are known only after the old lists are deleted.
     Count,
 }
 

@@ -181,7 +181,7 @@ impl<'a> Whole<'a> {
         Some(TreeMerge { contents, unmerged: unmerged.collect() })
     }
 
-    /// The changes that say of one of these `writes` that it only brings a value back. Each follows its write, so it is missing from
+    /// The changes that mark one of the `writes` as only bringing a value back. A mark follows its write, so it is missing from
     /// a side that ends with that write.
     fn marks_of_returns(&self, writes: &ChangeSet) -> Vec<usize> {
         let all = self.history.pasts.graph.registers.iter().flat_map(|register| &register.details().returns);

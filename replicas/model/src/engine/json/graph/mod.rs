@@ -280,7 +280,7 @@ impl Graph {
         let annotation = annotation.filter(|_| writer.is_replica());
         let parents = self.parents(change);
         let before = || parents.iter().map(|parent| &self.changes[*parent]);
-        let is_late = annotation.as_ref().is_some_and(|annotation| annotation.kind == WriteKind::Late);
+        let needs_decision = annotation.as_ref().is_some_and(Annotation::may_differ_from_content);
         let mut node = ChangeNode {
             hash: change.hash(),
             actor: change.actor_id().clone(),
@@ -288,7 +288,7 @@ impl Graph {
             time: milliseconds(change.timestamp()),
             depth: before().map(|parent| parent.depth).max().unwrap_or_default(),
             mark: ChangeMark::of(change.actor_id(), change.message()),
-            is_plain: parents.len() < 2 && before().all(|parent| parent.is_plain) && !is_late,
+            is_plain: parents.len() < 2 && before().all(|parent| parent.is_plain) && !needs_decision,
             follows_annotation: annotation.is_some() || before().any(|parent| parent.follows_annotation),
             follows_tree: before().any(|parent| parent.follows_tree),
             writer,

@@ -127,6 +127,15 @@ impl Annotation {
         *kind != WriteKind::Edit || *deletes || seen.is_some() || fields.len() + differences.len() + notes.len() > 0
     }
 
+    /// Whether the view after the change may differ from Automerge's content, although the history has no branches. A late write leaves its
+    /// merge to the replay. A new epoch names a resolver's decision without writing it, where a conflict stays open.
+    pub(crate) fn may_differ_from_content(&self) -> bool {
+        let is_unwritten = |field: &Difference| field.before == field.after;
+        let names_decision =
+            self.seen.is_none() && !self.differences.is_empty() && self.differences.iter().all(is_unwritten);
+        self.kind == WriteKind::Late || (names_decision && !self.deletes)
+    }
+
     /// Whether a change deletes the document.
     pub(crate) fn is_delete(change: &Change) -> bool {
         change.len() == 2 && Self::split(&change.decode().operations).0.is_some_and(|found| found.deletes)

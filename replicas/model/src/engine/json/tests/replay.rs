@@ -210,6 +210,88 @@ fn an_automerge_client_costs_nobody_a_sale() {
     check_sales([Till::Client, Till::WithoutPlugin, Till::Client]);
 }
 
+/// A till that syncs with a core which begins new epochs.
+struct EpochTill {
+    replica: Replica,
+    kind: Till,
+    epoch: u32,
+    /// The count that the till saw, and the count that it sold.
+    unsent: Vec<(i64, i64)>,
+}
+
+impl EpochTill {
+    fn shown(&self, chooser: Chooser<'_>) -> i64 {
+        let chooser = if self.kind == Till::Ordinary { chooser } else { Chooser::Lww };
+        self.replica.read_by(chooser)["n"].as_i64().unwrap()
+    }
+
+    fn sell(&mut self, seen: i64, count: i64, chooser: Chooser<'_>) {
+        let sale = Write::Patch(json!({"n": seen - count}));
+        let blind = Basis::without_resolver(false);
+        match self.kind {
+            Till::Client => self.replica.sell_in_automerge(count),
+            Till::WithoutPlugin if seen == self.shown(chooser) => {
+                self.replica.write_on(&sale, &self.replica.view(Chooser::Lww), blind);
+            }
+            Till::WithoutPlugin => {
+                let Replica { document, author, now_ms } = &mut self.replica;
+                let seen = object(json!({"n": seen}));
+                let context = WriteContext { author, time_ms: *now_ms, number: None, base: None, seen: Some(&seen) };
+                let (delta, contested) = document.apply_undecided(&sale, &context).unwrap().unwrap();
+                document.list_losers(delta, contested, &context, blind).unwrap();
+            }
+            Till::Ordinary | Till::EarlierRelease => self.replica.sell(count, chooser),
+        }
+        self.unsent.push((seen, count));
+    }
+
+    /// Returns the count of the sales that the core has received.
+    fn sync(&mut self, core: &mut Replica, epoch: u32, chooser: Chooser<'_>) -> i64 {
+        let unsent = std::mem::take(&mut self.unsent);
+        if self.epoch != epoch {
+            self.epoch = epoch;
+            self.replica.document = core.document.clone();
+            unsent.into_iter().for_each(|(seen, count)| self.sell(seen, count, chooser));
+            return 0;
+        }
+        core.accept(&self.replica, chooser, false);
+        self.replica.pull(core);
+        unsent.iter().map(|(_, count)| count).sum()
+    }
+}
+
+/// A new epoch keeps a conflict open, so Automerge has another value there than the resolver has decided.
+#[test]
+fn a_new_epoch_costs_nobody_a_sale() {
+    with_both_kinds(|chooser| {
+        for seed in seeds() {
+            let mut random = StdRng::seed_from_u64(seed);
+            let [mut core, first, second, third] = replicas(json!({"n": FIRST}));
+            let other = [Till::Ordinary, Till::WithoutPlugin, Till::Client][usize::try_from(seed % 3).unwrap()];
+            let kinds = [(first, Till::Ordinary), (second, Till::WithoutPlugin), (third, other)];
+            let mut tills = kinds.map(|(replica, kind)| EpochTill { replica, kind, epoch: 0, unsent: Vec::new() });
+            let mut epoch = 0;
+            let mut right = FIRST;
+            for step in 0..96 {
+                let till = &mut tills[random.random_range(0..3_usize)];
+                match random.random_range(0..12) {
+                    0..4 => till.sell(till.shown(chooser), random.random_range(1..1_000), chooser),
+                    4..11 => right -= till.sync(&mut core, epoch, chooser),
+                    _ => {
+                        let author = author(&format!("core-{epoch}"));
+                        let context =
+                            WriteContext { author: &author, time_ms: START_MS, number: None, base: None, seen: None };
+                        core.document = core.document.carried_over(&context, chooser).unwrap().unwrap();
+                        epoch += 1;
+                    }
+                }
+                let is_whole = matches!(chooser, Chooser::Document(..));
+                assert_eq!(core.read_by(chooser)["n"], right, "seed {seed}, step {step}, whole documents: {is_whole}");
+            }
+        }
+    });
+}
+
 /// The results of these resolvers depend on the order of their calls, and on each argument.
 #[test]
 fn settling_never_changes_a_view() {

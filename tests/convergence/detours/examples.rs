@@ -158,6 +158,16 @@ fn a_patch_brings_back_no_part_of_an_object() {
 }
 
 #[test]
+fn a_patch_that_only_adds_to_a_missing_object_brings_back_nothing_else() {
+    let shared = json!({ "photos": { "first": 1 } });
+    let example = example(shared, [json!({ "photos": null })], [json!({ "photos": { "second": 2 } })]);
+    example.is_direct_by(&[Route::Epoch]);
+    for route in [Route::Retry, Route::Apply] {
+        assert_eq!(example.by(route).0.order["photos"], json!({ "second": 2 }), "{route:?}");
+    }
+}
+
+#[test]
 fn an_edit_of_a_removed_item_drops_no_item_in_its_place() {
     let parts = |name: &str, count: u8| json!({ "parts": [{ "name": name, "count": count }] });
     let example = example(parts("rope", 1), [json!({ "parts": [] }), parts("lamp", 1)], [parts("rope", 5)]);

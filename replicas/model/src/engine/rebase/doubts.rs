@@ -81,20 +81,32 @@ fn changed_paths(late: &LateWrite<'_>, other: &Fields, is_wanted: Judge) -> Vec<
     paths.iter().map(|path| document::pointer(path)).collect()
 }
 
-/// A direct sync would bring a removed object back whole. But the base of a patch may supply no content.
+/// A direct sync would bring a removed object back whole. But the base of a patch may supply no content. A patch that only adds fields
+/// needs none: its object is a map, whose earlier entries may be the writer's own discarded work.
 pub(super) fn check_patched_objects(patch: &Fields, seen: &Fields, known: &Fields) -> Result<(), String> {
+    fn only_adds(patch: &Fields, seen: &Fields) -> bool {
+        patch.iter().all(|(name, inner)| match (inner, seen.get(name)) {
+            (Value::Object(inner), Some(Value::Object(seen))) => only_adds(inner, seen),
+            (_, seen) => seen.is_none(),
+        })
+    }
     fn find(patch: &Fields, seen: &Fields, known: Option<&Fields>) -> Option<Vec<String>> {
         if known.is_none() && seen.keys().any(|name| !patch.contains_key(name)) {
             return Some(Vec::new());
         }
         patch.iter().find_map(|(name, inner)| {
-            let known = known.and_then(|known| known.get(name)?.as_object());
-            let path = find(inner.as_object()?, seen.get(name)?.as_object()?, known)?;
+            let inner = inner.as_object()?;
+            let seen = seen.get(name)?.as_object()?;
+            let known = known.and_then(|known| known.get(name));
+            if known.is_none() && only_adds(inner, seen) {
+                return None;
+            }
+            let path = find(inner, seen, known.and_then(Value::as_object))?;
             Some([vec![name.clone()], path].concat())
         })
     }
     match find(patch, seen, Some(known)) {
-        Some(path) => Err(format!("it edits a part of {}, which others have removed", document::pointer(&path))),
+        Some(path) => Err(format!("it edits a part of {}, which the document lacks", document::pointer(&path))),
         None => Ok(()),
     }
 }
@@ -206,6 +218,8 @@ mod tests {
         let check = |patch, known| check_patched_objects(&fields(patch), &seen, &fields(known));
         assert!(check(json!({ "address": { "zip": 2 } }), json!({})).unwrap_err().contains("/address"));
         assert_eq!(check(json!({ "address": { "zip": 2 } }), json!({ "address": {} })), Ok(()));
+        assert_eq!(check(json!({ "address": { "floor": 2 } }), json!({})), Ok(()));
+        assert!(check(json!({ "address": { "floor": 2 } }), json!({ "address": "unknown" })).is_err());
         assert_eq!(check(json!({ "address": { "street": "High", "zip": 2 } }), json!({})), Ok(()));
     }
 

@@ -106,6 +106,9 @@ pub(super) fn without_unnamed_extras(base: &Fields, patch: &Fields, known: &Fiel
             (Some(Value::Object(patch)), Value::Object(seen), Some(Value::Object(known))) => {
                 Value::Object(without_unnamed_extras(seen, patch, known))
             }
+            (Some(Value::Object(patch)), Value::Object(seen), None) => {
+                Value::Object(without_unnamed_extras(seen, patch, &Map::new()))
+            }
             (None, _, None) => return None,
             _ => seen.clone(),
         };

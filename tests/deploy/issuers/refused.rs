@@ -179,6 +179,43 @@ fn a_transaction_stays_whole_and_counts_once() {
 }
 
 #[test]
+fn a_retry_that_comes_too_late_strands_no_later_write() {
+    let (core, provider) = start(1, &[&RIGHTS[..], &["--may", "write:hours/{sub}/"]].concat());
+    core.operator(&["collection", "create", "hours", "--policy", "counter"]).unwrap();
+    let office = core.token("office", "write");
+    let edge = open(&core, "ann", &provider.token(json!({})));
+    for (key, decision, order, hours) in [
+        ("1", ("POST", "/apply"), json!({ "to": "ann", "first": 1, "second": 1 }), 2),
+        ("2", ("DELETE", ""), json!({ "to": "ann", "second": 1 }), 1),
+    ] {
+        let counter = format!("ann/{key}");
+        let work = |field: &str| {
+            let order = (Address::new("orders", key).unwrap(), Write::Patch(json!({ field: 1 })));
+            let hour = (Address::new("hours", &counter).unwrap(), Write::Operation(json!({ "inc": 1 })));
+            let writes = [order, hour].map(|(at, write)| (at, Action::Write(write.into())));
+            edge.transact(Transaction::new(writes.into()).unwrap(), None).unwrap();
+        };
+        put(&core, "orders", key, &json!({ "to": "ann" }));
+        sync(&edge);
+        edge.inner().set_online(false);
+        work("first");
+        reassign(&core, key, "bob");
+        sync(&edge);
+        let entry = await_entry(&core, &office);
+        reassign(&core, key, "ann");
+        sync(&edge);
+        edge.inner().set_online(false);
+        let id = core.runtime.block_on(edge.inner().stranded(None, 1)).unwrap()[0].id;
+        core.runtime.block_on(edge.inner().retry_stranded(id)).unwrap();
+        work("second");
+        assert_eq!(core.ask(decision.0, &format!("{entry}{}", decision.1), Some(&office)).0, 204);
+        await_no_stranded(&edge);
+        assert_eq!(stored(&core, "orders", key), order);
+        assert_eq!(stored(&core, "hours", &counter), json!({ "value": hours }));
+    }
+}
+
+#[test]
 fn the_list_of_a_writer_is_bounded() {
     const LISTED_MAX: usize = 1_000;
     let core = Guarded::start();

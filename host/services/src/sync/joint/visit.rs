@@ -1,6 +1,7 @@
 //! One part of a joint push, on its shard's leader. It is evaluated like a plain batch (`sync/push.rs`), but logged only
 //! if all its changes get the verdict that the plan wants.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use crate::messages::sync::{JointPart, PartReply, PartStep};
 use crate::messages::transaction::Role;
 use crate::node::Shard;
 use crate::node::refused::Refused;
+use crate::shard::DocumentId;
 use crate::shard::catalog::Catalog;
 use crate::shard::read;
 use crate::sync::SyncService;
@@ -67,7 +69,7 @@ impl SyncService {
             move || service.decode_part(&context, &part)
         };
         let decoded = compute(self.node.readers(), decode).await.ok_or_else(failed)??;
-        let (footprints, previous) = (decoded.footprints(), previous_changes(push, &decoded.groups));
+        let footprints = decoded.footprints();
         let judging = self.judge_groups((shard, &context), push, decoded, (&footprints, latching(role(step))));
         let Continue((writes, judged)) = judging.await? else { return Ok(PartReply::Busy) };
         let _latch = self.latch_chain(push).await;
@@ -80,7 +82,7 @@ impl SyncService {
             Break(PushStep::Stale) => return Ok(PartReply::Busy),
         };
         let unplanned = if part.refusals.is_some() { &[][..] } else { &evaluation.effect().watermark.verdicts };
-        let refused = refused_changes(&context.catalog, push, unplanned, &previous);
+        let refused = refused_changes(&context.catalog, push, unplanned);
         match step {
             PartStep::Log { role, after, time } if refused.is_empty() => {
                 let (_, attempt) = writes.last().expect("a push has at least one group");
@@ -149,29 +151,21 @@ const fn role(step: &PartStep) -> Option<&Role> {
     if let PartStep::Log { role, .. } = step { Some(role) } else { None }
 }
 
-/// For each change, the position of the previous one to its document.
-fn previous_changes(push: &Push, groups: &[ByDocument]) -> Vec<Option<usize>> {
-    let mut previous = vec![None; push.changes.len()];
-    for pair in groups.iter().flat_map(ByDocument::values).flat_map(|changes| changes.windows(2)) {
-        previous[pair[1].0] = Some(pair[0].0);
-    }
-    previous
-}
-
-fn refused_changes(
-    catalog: &Catalog,
-    push: &Push,
-    verdicts: &[Verdict],
-    previous: &[Option<usize>],
-) -> Vec<RefusedChange> {
-    let name = |Change { collection, key, .. }| match catalog.collection_by_id(collection) {
+fn refused_changes(catalog: &Catalog, push: &Push, verdicts: &[Verdict]) -> Vec<RefusedChange> {
+    let name = |(collection, key): DocumentId| match catalog.collection_by_id(collection) {
         Some((collection, _)) => format!("{collection}/{key}"),
         None => key.to_string(),
     };
-    let refused = verdicts.iter().enumerate().filter_map(|(position, verdict)| {
-        let Verdict::Refused(refusal) = verdict else { return None };
-        let document = Change::decode(&push.changes[position]).map_or_else(|_| "a damaged change".to_owned(), name);
-        Some(RefusedChange { position, document, builds_on: previous[position], refusal: refusal.clone() })
-    });
-    refused.collect()
+    let end = verdicts.iter().rposition(|verdict| matches!(verdict, Verdict::Refused(_))).map_or(0, |last| last + 1);
+    let mut last_changes = BTreeMap::new();
+    let mut refused = Vec::new();
+    for (position, (verdict, frame)) in verdicts[..end].iter().zip(&push.changes).enumerate() {
+        let id = Change::decode(frame).ok().map(|change| (change.collection, change.key));
+        let builds_on = id.clone().and_then(|id| last_changes.insert(id, position));
+        if let Verdict::Refused(refusal) = verdict {
+            let document = id.map_or_else(|| "a damaged change".to_owned(), name);
+            refused.push(RefusedChange { position, document, builds_on, refusal: refusal.clone() });
+        }
+    }
+    refused
 }

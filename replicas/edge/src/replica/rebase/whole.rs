@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 
 use skerry_channel::message::Refusal;
 use skerry_channel::push::joint::{TRANSACTION_INCOMPLETE, TRANSACTION_REFUSED};
+use skerry_channel::refused::{ALREADY_DECIDED, LISTED_ELSEWHERE};
 use skerry_model::ShardId;
 
 use crate::keys::outbox::{OutboxEntry, Outdated, Ties};
@@ -79,7 +80,7 @@ impl Replica {
         }
         for (slot, row) in self.stranded_at(transaction)? {
             let place = row.entry.place()?;
-            if !is_cause(&row.refusal) {
+            if !concerns_document(&row.refusal) {
                 self.outdate_later(&place, slot)?;
             }
             if slot != listed && !row.is_unlisted {
@@ -175,6 +176,11 @@ impl Replica {
         }
         Ok(())
     }
+}
+
+/// Whether the later changes to a member's document would meet the same objection. A retry that a person has forestalled is no objection.
+fn concerns_document(refusal: &Refusal) -> bool {
+    is_cause(refusal) && ![ALREADY_DECIDED, LISTED_ELSEWHERE].contains(&refusal.kind.as_str())
 }
 
 /// Whether a member is stranded for a reason of its own.

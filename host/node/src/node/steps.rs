@@ -74,6 +74,14 @@ impl Node {
         self.await_catalog(version).await
     }
 
+    /// Gives a new cluster the time to leave the oldest format. A cluster in the middle of an upgrade does not wait.
+    #[doc(hidden)]
+    pub async fn await_first_format(&self) {
+        if self.shards().iter().any(|shard| shard.state.catalog().format == Format::OLDEST) {
+            drop(self.await_format(Format::CUSTODY, "the newer features").await);
+        }
+    }
+
     /// Waits until the cluster writes a format. A new cluster does so once all its nodes have met. `what` names the features
     /// that need it, in the plural.
     pub async fn await_format(&self, format: Format, what: &str) -> Result<(), Problem> {

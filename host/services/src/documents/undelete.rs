@@ -26,6 +26,7 @@ impl DocumentService {
     /// # Errors
     /// A problem of the kind `precondition-failed` after any other write, or the refusal of the write.
     pub async fn undelete(&self, authority: Authority, request: Undelete) -> Result<DocumentChange, Problem> {
+        self.node.await_first_format().await;
         if self.node.catalog_shard().state.catalog().format < Format::CUSTODY {
             return Err(Problem::new(
                 ProblemKind::RouteNotFound,

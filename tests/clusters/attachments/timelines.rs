@@ -194,6 +194,10 @@ fn a_repeated_erasure_keeps_its_time() {
     let (backups, _) = place(&cluster, "backups");
     let keys = ["1", "2"];
     keys.iter().for_each(|key| assert_eq!(write(&core, "PUT", "orders", key, &json!({})), 201));
+    let (earlier, earlier_folder) = place(&cluster, "earlier");
+    cluster.cli(&["backup", "create", "--to", &earlier]).unwrap();
+    cluster.cli(&["backup", "forget", &earlier]).unwrap();
+    assert_eq!(write(&core, "PUT", "orders", "3", &json!({})), 201);
     cluster.cli(&["backup", "create", "--to", &backups]).unwrap();
     keys.iter().for_each(|key| drop(cluster.cli(&["erase", "orders", key, "--yes"]).unwrap()));
     let erased = |cluster: &Cluster| {
@@ -204,6 +208,18 @@ fn a_repeated_erasure_keeps_its_time() {
     };
     let before = erased(&cluster);
     revive(&mut cluster, &backups);
+    assert_eq!(erased(&cluster), before);
+
+    // The earlier backup gets only the markers of the restored cluster.
+    let (later, later_folder) = place(&cluster, "later");
+    cluster.cli(&["backup", "create", "--to", &later]).unwrap();
+    let is_marker = |path: &Path| path.iter().any(|name| name.to_string_lossy().starts_with("erased"));
+    for (path, content) in contents(&later_folder).into_iter().filter(|(path, _)| is_marker(path)) {
+        let copy = earlier_folder.join(path.strip_prefix(&later_folder).unwrap());
+        std::fs::create_dir_all(copy.parent().unwrap()).unwrap();
+        std::fs::write(copy, content).unwrap();
+    }
+    revive(&mut cluster, &earlier);
     assert_eq!(erased(&cluster), before);
 }
 

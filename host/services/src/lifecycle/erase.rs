@@ -38,6 +38,7 @@ impl LifecycleService {
         keys: BTreeSet<DocumentKey>,
         scope: ErasureScope,
     ) -> Result<(), Problem> {
+        self.node.await_first_format().await;
         let catalog = self.node.newest_catalog().await?;
         if catalog.format < Format::SELECTORS {
             return Err(Problem::new(ProblemKind::Refused, "nothing can be erased until all nodes are upgraded"));
@@ -133,7 +134,7 @@ impl LifecycleService {
         for page in ids.chunks(ERASED_AT_ONCE) {
             self.node.ensure_leads(shard).await?;
             let replica = Arc::clone(&shard.state);
-            let now_ms = self.node.clock().now_ms();
+            let now_ms = i64::try_from(self.node.clock().now_ms()).unwrap_or(i64::MAX);
             let page = Vec::from_iter(page.iter().map(|id| (id.clone(), now_ms)));
             let effect = self.read_aside(move |_| erasing(&replica, page)).await?;
             if let Some(effect) = effect {
@@ -146,7 +147,9 @@ impl LifecycleService {
     async fn erase_histories(&self, shard: &Shard, ids: &[DocumentId]) -> Result<u64, Refused> {
         let made = self.documents.rewrite(shard, ids, Arc::new(erase_history)).await?;
         let scope = ErasureScope::History;
-        let hide = |((collection, key), version)| Erasure { collection, key, scope, version, epoch: Epoch::default() };
+        let epoch = Epoch::default();
+        let hide =
+            |((collection, key), version)| Erasure { collection, key, scope, version, epoch, requested_ms: None };
         self.node.log_here(shard, RepeatableEffect::HideHistory(made.into_iter().map(hide).collect())).await
     }
 
@@ -206,7 +209,7 @@ fn unerased_namesakes(replica: &ShardState, ids: Vec<DocumentId>) -> Result<Vec<
     let lives = replica.lives()?;
     let marker = |(collection, key): DocumentId| {
         let (name, life) = lives.by_id(collection)?;
-        Some(Marker { collection: name.clone(), key, scn: life.deleted.unwrap_or(life.created) })
+        Some(Marker { collection: name.clone(), key, scn: life.deleted.unwrap_or(life.created), requested_ms: None })
     };
     Ok(unerased(replica, &Vec::from_iter(ids.into_iter().filter_map(marker)))?.into_iter().collect())
 }

@@ -19,7 +19,7 @@ use crate::shard::catalog::Collection;
 use crate::shard::keys::copies::{Cause, CopyKind, Removal};
 use crate::shard::keys::erasure::{self, Erasure, ErasureScope};
 use crate::shard::keys::{catalog, watermark};
-use crate::shard::read::{self, Error};
+use crate::shard::read::Error;
 use crate::sync::SyncService;
 
 /// The last erasure in question of each shard that has one. Whoever has it, has the earlier ones.
@@ -61,19 +61,14 @@ impl LifecycleService {
         // An erasure has a row in each collection of its name.
         let mut seen = BTreeSet::new();
         let is_new = |(at, it): &(Address, Erasure)| it.scope == ErasureScope::History || seen.insert(at.clone());
-        let listed = Vec::from_iter(all.into_iter().rev().filter(is_new).take(ERASURES_LISTED));
-        let describe = move |service: &Self| listed.into_iter().map(|(at, it)| service.describe(at, &it)).collect();
-        Ok(ErasureStatus { erased: self.read_aside(describe).await?, copies, further_edges })
-    }
-
-    fn describe(&self, at: Address, erasure: &Erasure) -> Result<ErasedDocument, Error> {
-        let history_only = erasure.scope == ErasureScope::History;
-        let rows = self.node.shard_of(&at.collection, &at.key).state.store();
-        // A restore repeats an erasure under the SCN of the restored moment. Its version has the time of the request.
-        let newest = if history_only { None } else { read::newest(&rows, erasure.collection, &at.key)? };
-        let by_scn = i64::try_from(erasure.version.scn.millis()).unwrap_or(i64::MAX);
-        let time = newest.map_or(by_scn, |(_, newest)| newest.version.time_ms.max(by_scn));
-        Ok(ErasedDocument { collection: at.collection, key: at.key, history_only, time })
+        let describe = |(Address { collection, key }, erasure): (Address, Erasure)| ErasedDocument {
+            collection,
+            key,
+            history_only: erasure.scope == ErasureScope::History,
+            time: erasure.time_ms(),
+        };
+        let erased = all.into_iter().rev().filter(is_new).take(ERASURES_LISTED).map(describe).collect();
+        Ok(ErasureStatus { erased, copies, further_edges })
     }
 
     /// The copies of one kind that outlast the erasures in the rows or in the store. `asked` is the only document in question.

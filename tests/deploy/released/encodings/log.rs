@@ -137,7 +137,14 @@ pub(super) fn decider() -> Decider {
 }
 
 fn erasure(key: &str, scope: ErasureScope) -> Erasure {
-    Erasure { collection: ORDERS, key: key.parse().unwrap(), scope, version: VERSION, epoch: Epoch::new(2) }
+    Erasure {
+        collection: ORDERS,
+        key: key.parse().unwrap(),
+        scope,
+        version: VERSION,
+        epoch: Epoch::new(2),
+        requested_ms: None,
+    }
 }
 
 fn stored_file(state: FileState) -> StoredFile {

@@ -40,6 +40,9 @@ pub(crate) struct Marker {
     pub(crate) key: DocumentKey,
     /// A collection that was born under this name later is not meant.
     pub(crate) scn: Scn,
+    /// See [`Erasure::requested_ms`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) requested_ms: Option<i64>,
 }
 
 impl Marker {
@@ -48,7 +51,7 @@ impl Marker {
         let (name, life) = lives.by_id(erasure.collection).filter(|_| erasure.scope == ErasureScope::Document)?;
         // An erasure in a deleted collection does not concern the next one.
         let scn = life.deleted.map_or(erasure.version.scn, |deleted| deleted.min(erasure.version.scn));
-        Some(Self { collection: name.clone(), key: erasure.key, scn })
+        Some(Self { collection: name.clone(), key: erasure.key, scn, requested_ms: erasure.requested_ms })
     }
 }
 
@@ -79,11 +82,12 @@ pub(crate) fn unerased(replica: &ShardState, markers: &[Marker]) -> Result<BTree
 }
 
 /// Like [`unerased`], with the time of each document's first marker, in milliseconds since 1970.
-fn unerased_with_times(replica: &ShardState, markers: &[Marker]) -> Result<BTreeMap<DocumentId, u64>, read::Error> {
+fn unerased_with_times(replica: &ShardState, markers: &[Marker]) -> Result<BTreeMap<DocumentId, i64>, read::Error> {
     let lives = replica.lives()?;
     let rows = replica.store();
     let mut documents = BTreeMap::new();
-    for Marker { collection, key, scn } in markers {
+    for Marker { collection, key, scn, requested_ms } in markers {
+        let time_ms = requested_ms.unwrap_or_else(|| i64::try_from(scn.millis()).unwrap_or(i64::MAX));
         for (age, life) in lives.of(collection).iter().rev().filter(|life| life.born <= *scn).enumerate() {
             // The last collection keeps the erasure in the ledger, even if it never had the key.
             let id = (life.id, key.clone());
@@ -92,7 +96,7 @@ fn unerased_with_times(replica: &ShardState, markers: &[Marker]) -> Result<BTree
             if !erasure::is_erased(&rows, life.id, key)?
                 && (age == 0 || read::head(&rows, life.id, key)?.is_some() || has_files()?)
             {
-                documents.entry(id).or_insert_with(|| scn.millis());
+                documents.entry(id).or_insert(time_ms);
             }
         }
     }
@@ -103,14 +107,14 @@ fn unerased_with_times(replica: &ShardState, markers: &[Marker]) -> Result<BTree
 /// of them or the catalog changes first. `None` if all are erased.
 pub(crate) fn erasing(
     replica: &ShardState,
-    ids: impl IntoIterator<Item = (DocumentId, u64)>,
+    ids: impl IntoIterator<Item = (DocumentId, i64)>,
 ) -> Result<Option<Effect>, read::Error> {
     let catalog = replica.catalog().version;
     let rows = replica.store();
     let mut documents = Vec::new();
     for (id, time_ms) in ids {
         let head = read::head(&rows, id.0, &id.1)?;
-        documents.extend(removal::erase(id, head.as_ref(), i64::try_from(time_ms).unwrap_or(i64::MAX)));
+        documents.extend(removal::erase(id, head.as_ref(), time_ms));
     }
     let has_some = !documents.is_empty();
     Ok(has_some.then(|| Effect::Documents(vec![Documents { catalog, documents, push: None, notes: Vec::new() }])))

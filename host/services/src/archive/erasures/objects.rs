@@ -207,8 +207,12 @@ mod tests {
         let line = Line { cluster: ClusterId::from_bytes([1; 16]), timeline: Timeline::from_bytes([2; 16]) };
         let folder = MarkerFolder { store: &store, line, shard: ShardId::new(0) };
         for (key, after, last) in [("x", 0, 5), ("y", 5, 9)] {
-            let marker =
-                Marker { collection: "people".parse().unwrap(), key: key.parse().unwrap(), scn: Scn::from_bits(last) };
+            let marker = Marker {
+                collection: "people".parse().unwrap(),
+                key: key.parse().unwrap(),
+                scn: Scn::from_bits(last),
+                requested_ms: None,
+            };
             folder
                 .put(version(after), &LedgerPage { markers: vec![marker], last: version(last) }, "1-2")
                 .await

@@ -230,7 +230,12 @@ impl ArchiveService {
                 lost.retain(|it| it.file.row.upload != row.upload);
             }
             let scn = replica.progress().scn;
-            erased.extend(is_erased.then(|| Marker { collection: at.collection.clone(), key: at.key.clone(), scn }));
+            erased.extend(is_erased.then(|| Marker {
+                collection: at.collection.clone(),
+                key: at.key.clone(),
+                scn,
+                requested_ms: None,
+            }));
         }
         self.delete_erased_in(target, replica, &erased).await?;
         Ok(lost)

@@ -6,10 +6,11 @@ use skerry_store::{Batch, OrderedStore};
 
 use super::ShardView;
 use crate::shard::finished::FinishedDocument;
+use crate::shard::format::Format;
 use crate::shard::keys::answer::{self, ErasedViews};
 use crate::shard::keys::ended::{self, Ended};
 use crate::shard::keys::erasure::{self, Erasure, ErasureScope};
-use crate::shard::keys::{fold, reissued, suspect};
+use crate::shard::keys::{fold, reissued, suspect, version};
 use crate::shard::read::{self, Error, StoredHead};
 
 /// Adds the rows that go with the one version of [`Epoch::ERASED`].
@@ -22,7 +23,10 @@ pub(super) fn erase(
 ) -> Result<(), Error> {
     let id = (document.collection, document.key.clone());
     let (collection, key, epoch) = (id.0, &id.1, before.map_or(Epoch::default(), |stored| stored.head.epoch));
-    erasure::write(batch, &Erasure { collection, key: key.clone(), scope: ErasureScope::Document, version, epoch });
+    let erased = document.versions.last().filter(|_| catalog.format >= Format::CUSTODY);
+    let requested_ms = erased.map(|erased| version::decode(&erased.row)).transpose()?.map(|erased| erased.time_ms);
+    let scope = ErasureScope::Document;
+    erasure::write(batch, &Erasure { collection, key: key.clone(), scope, version, epoch, requested_ms });
     batch.put(ended::key(version), ended::encode(&Ended { collection, key: key.clone(), epoch }));
     batch.delete(fold::key(collection, key));
     catalog.links.members.keys().for_each(|claimant| batch.delete(suspect::key(*claimant, &id)));

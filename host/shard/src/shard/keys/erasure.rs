@@ -31,6 +31,17 @@ pub struct Erasure {
     pub version: VersionId,
     /// Of an erased document: the last epoch that had content.
     pub epoch: Epoch,
+    /// The time of the request, in milliseconds since 1970. A restore repeats an erasure under the SCN of the restored moment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requested_ms: Option<i64>,
+}
+
+impl Erasure {
+    /// In milliseconds since 1970.
+    #[must_use]
+    pub fn time_ms(&self) -> i64 {
+        self.requested_ms.unwrap_or_else(|| i64::try_from(self.version.scn.millis()).unwrap_or(i64::MAX))
+    }
 }
 
 fn key(version: VersionId) -> Bytes {

@@ -55,6 +55,7 @@ fn a_text_is_found_as_people_type_it() {
             &["ab1234", "ab-12", "1234 ab", "obrien o'brien", "5550100"],
             &["ab1235", "ab12 o"],
         ),
+        ("AB-1234-X pump", &["ab1234 pump", "ab1234x pump"], &["ab123 pump"]),
         ("AB1234 OBrien", &["AB-1234 obrien", "ab-12", "o'bri"], &["ab-13", "ab-12 obrien"]),
         (&format!("skerry-file:{}:4", "a".repeat(64)), &[], &["fil", "skerry", "4", "a"]),
         ("skerry-file: a manual", &["fil", "manual"], &[]),

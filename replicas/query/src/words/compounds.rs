@@ -56,9 +56,13 @@ pub(crate) fn for_each_word(text: &str, visit: &mut dyn FnMut(&str)) {
                 runs.filter(|run| !run.is_empty() && run.len() < word.len()).for_each(&mut found);
             }
         }
-        if let Some(joined) = text.joined(compound) {
-            found(&joined);
-        }
+        // The article AB-1234-X is also asked for as ab1234.
+        let beginning = compound.get(..2).filter(|_| compound.len() > 2);
+        beginning
+            .into_iter()
+            .chain([compound])
+            .filter_map(|words| text.joined(words))
+            .for_each(|joined| found(&joined));
     }
     text.words.windows(2).filter_map(|two| text.pair_across_space(&two[0], &two[1])).for_each(|pair| found(&pair));
 }

@@ -198,6 +198,8 @@ fn a_dry_run_changes_nothing() {
             "index list goods",
             "token list",
             "restore-point list",
+            "backup places",
+            "attachments status",
         ]
         .map(|line| core.must(line))
     };
@@ -213,6 +215,8 @@ fn a_dry_run_changes_nothing() {
         "token revoke till",
         "restore-point delete before",
         "backup prune --keep 0s",
+        "backup archive --off",
+        "attachments store file:///nowhere --empty",
         "cluster replace 1 --by 2 --http http://127.0.0.1:1 --node 127.0.0.1:2",
         "replica remove node-1",
         "replica retire munich",

@@ -46,6 +46,8 @@ fn only_documents_with_a_question_wait_until_it_is_answered() {
     assert!(console("waiting").contains("key=deleted") && !console("waiting").contains("key=decided"));
     assert!(console("document&collection=items&key=deleted").contains("It was deleted and sold."));
 
+    let dry_run = run(BINARIES.skerry, &edge.url(), &["conflicts", "settle", "items", "asked", "--dry-run"]).unwrap();
+    assert!(dry_run.starts_with("would settle ") && dry_run.contains("/unsure"), "{dry_run}");
     run(BINARIES.skerry, &edge.url(), &["conflicts", "settle", "items", "asked", "--at", "/unsure", "--remove"])
         .unwrap();
     let candidates = about(&url, "deleted", "conflicts")["conflicts"][0]["candidates"].take();

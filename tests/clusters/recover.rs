@@ -96,6 +96,8 @@ fn the_survivor_of_a_lost_quorum_works_alone_and_gets_new_members() {
     let id = shown(&cluster.data(0))["cluster"].as_str().unwrap().to_owned();
     let wrong = recover(&cluster.data(0), &["--make-sole-member", "--confirm", &"0".repeat(32)]).unwrap_err();
     assert!(wrong.contains("confirm the cluster that you mean"), "{wrong}");
+    let dry_run = recover(&cluster.data(0), &["--make-sole-member", "--confirm", &id, "--dry-run"]).unwrap();
+    assert!(dry_run.contains("VOTERS"), "{dry_run}");
     let said = recover(&cluster.data(0), &["--make-sole-member", "--confirm", &id]).unwrap();
     assert!(said.contains("the only member") && said.contains("nodes 2, 3"), "{said}");
     let again = recover(&cluster.data(0), &["--make-sole-member", "--confirm", &id]).unwrap();

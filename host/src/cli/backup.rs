@@ -77,7 +77,7 @@ pub(super) struct Archive {
     /// Where the archive is: file:///FOLDER for a folder that all nodes share, or s3://BUCKET/FOLDER. Each node reads the
     /// credentials for S3 from its environment (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT)
     #[arg(value_name = "URL", required_unless_present = "off")]
-    store: Option<String>,
+    pub(super) store: Option<String>,
     /// End the archive. What is archived stays
     #[arg(long, conflicts_with = "store")]
     off: bool,

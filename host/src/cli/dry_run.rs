@@ -11,7 +11,7 @@ use skerry_model::{CollectionName, NodeId};
 use skerry_query::Find;
 
 use super::attachments::Attachments;
-use super::backup::{Backup, RestorePointCommand};
+use super::backup::{Archive, Backup, RestorePointCommand};
 use super::cluster::Cluster;
 use super::collection::Collection;
 use super::index::IndexCommand;
@@ -24,8 +24,8 @@ use super::{Command, DEFAULT_URLS, Error, expiry};
 
 const OPTION: &str = "describe_only";
 const COMMANDS: [(&str, &[&str]); 11] = [
-    ("attachments", &["resume"]),
-    ("backup", &["forget"]),
+    ("attachments", &["resume", "store"]),
+    ("backup", &["archive", "forget"]),
     ("cluster", &["remove", "replace"]),
     ("collection", &["delete", "remove-rule", "remove-expiry", "remove-reviewers"]),
     ("index", &["drop"]),
@@ -66,6 +66,19 @@ async fn effect(command: Command, client: &Client) -> Result<String, Error> {
             let store = found(status.url.filter(|_| status.is_paused), "store that waits for a takeover".to_owned())?;
             format!("take over {store} and the backups of the original, unless the original runs")
         }
+        Command::Attachments(Attachments::Store { store, empty }) => {
+            let status = client.attachment_store().await?;
+            match (status.url, empty) {
+                (None, _) => format!("keep attached files in {store}"),
+                (Some(old), false) => format!("move {} files from {old} to {store}", status.files),
+                (Some(old), true) => format!("give up {old}, and look for its {} files in the archive", status.files),
+            }
+        }
+        Command::Backup(Backup::Archive(Archive { store, .. })) => match (client.backups().await?.archive, store) {
+            (old, None) => format!("stop archiving to {}", found(old, "archive".to_owned())?),
+            (Some(old), Some(new)) if old != new => format!("archive to {new}, and no longer to {old}"),
+            (_, Some(new)) => format!("archive to {new}"),
+        },
         Command::Backup(Backup::Forget { place }) => {
             found(client.places().await?.places.iter().find(|known| known.url == place), format!("place {place}"))?;
             format!("let erasures no longer reach {place}")

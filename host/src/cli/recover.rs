@@ -54,6 +54,9 @@ pub(super) struct Recover {
     /// do not start it before you have recovered it with --older-copy
     #[arg(long)]
     cut_damaged_journal: bool,
+    /// Change nothing, and show what the folder has
+    #[arg(long, conflicts_with = "cut_damaged_journal")]
+    dry_run: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -83,7 +86,7 @@ impl Recover {
 
     pub(super) async fn run(&self, output: Output) -> Result<(), Error> {
         let folder = self.open()?;
-        let Some(cluster) = self.confirm else {
+        let Some(cluster) = self.confirm.filter(|_| !self.dry_run) else {
             let warning = match self.cut_damaged_journal {
                 true => "\nDo not start this node before you have recovered it with --make-sole-member --older-copy.",
                 false => "",

@@ -317,6 +317,8 @@ enum Error {
     Subscription(#[from] BadSelection),
     #[error("the edge holds everything: choose what it should hold with `skerry-edge subscription set`")]
     HoldsAll,
+    #[error("there is no token {0}")]
+    NoToken(String),
     #[error("the subscription of the edge ({held}) does not contain {entry}")]
     NotHeld { entry: String, held: String },
     #[error(transparent)]
@@ -448,7 +450,7 @@ async fn run_command(cli: &Arguments) -> Result<(), Error> {
         }
         Command::Subscription(holding) => holding.run(&client()?, output).await,
         Command::Stranded(stranded) => stranded.run(&client()?, output).await,
-        Command::Token(token) => Ok(token.run(&client()?, output).await?),
+        Command::Token(token) => token.run(&client()?, output).await,
         Command::Completions { shell } => Ok(output.bytes(&complete::script(shell, "skerry-edge")?)?),
         Command::Manual { folder } => Ok(complete::write_manual(command_line(), folder)?),
     }

@@ -67,6 +67,9 @@ pub struct Settle {
     /// Remove the field or list item. With --at '', delete the document
     #[arg(long, requires = "at")]
     remove: bool,
+    /// Change nothing, and say which conflicts would be settled
+    #[arg(long)]
+    dry_run: bool,
 }
 
 fn json(text: &str) -> Result<Value, String> {
@@ -145,6 +148,11 @@ impl Settle {
         if let Some(reason) = found.fallback.as_ref().filter(|_| accepts_view) {
             output
                 .note(&format!("warning: this accepts the latest write; the plugin did not decide: {}", plain(reason)));
+        }
+        if self.dry_run {
+            let open = Vec::from_iter(found.conflicts.iter().filter(wanted).map(|open| place(&open.path)));
+            return Ok(output
+                .would(&format!("settle {}", if open.is_empty() { "nothing".to_owned() } else { open.join(", ") }))?);
         }
         let settled = settle.keys().cloned().collect();
         let written = patiently("settling", client.settle(&at, &bodies::Settle { settle }, found.etag)).await?;

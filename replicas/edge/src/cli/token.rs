@@ -7,6 +7,8 @@ use skerry_api::client::Client;
 use skerry_channel::rights::{AnyRight, BadRight, Right};
 use skerry_model::TokenName;
 
+use super::Error;
+
 #[derive(Debug, Subcommand)]
 pub(super) enum Token {
     /// Create a token and print it. It cannot be shown again
@@ -46,7 +48,7 @@ fn right(text: &str) -> Result<Right, String> {
 }
 
 impl Token {
-    pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), cli::Error> {
+    pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         match self {
             Self::Create { name, may, days } => {
                 let (name, may, days) = (name.clone(), may.clone(), *days);
@@ -54,14 +56,12 @@ impl Token {
                 let created = patiently("creating", client.create_token(&wanted)).await?;
                 Ok(output.show(&created, |created: &TokenCreated| created.secret.clone())?)
             }
-            Self::List => list_tokens(client, output).await,
+            Self::List => Ok(list_tokens(client, output).await?),
             Self::Revoke { name, dry_run: true } => {
-                let exists = client.tokens().await?.tokens.iter().any(|token| token.name == *name);
-                Ok(output.would(&if exists {
-                    format!("revoke the token {name}")
-                } else {
-                    format!("fail: there is no token {name}")
-                })?)
+                if client.tokens().await?.tokens.iter().all(|token| token.name != *name) {
+                    return Err(Error::NoToken(name.to_string()));
+                }
+                Ok(output.would(&format!("revoke the token {name}"))?)
             }
             Self::Revoke { name, dry_run: false } => {
                 patiently("revoking", client.revoke_token(name)).await?;

@@ -61,6 +61,10 @@ pub(crate) fn a_table_is_counted_filtered_sorted_and_paged(browser: &Browser) {
     browser.sees("2 groups");
     assert_eq!([browser.count("rect[width='100.0%']"), browser.count("rect[width='99.3%']")], [1, 1]);
     browser.inspect("groups");
+    rewrite(browser, "sum", &format!("prise{ENTER}"));
+    browser.sees("did you mean price?");
+    browser.type_in("[name=zone]", &format!("Europe/Berlim{ENTER}"));
+    browser.sees("is no time zone");
     browser.assert_unharmed();
 }
 

@@ -75,6 +75,9 @@ mod rounding;
 pub mod routes;
 #[doc(hidden)]
 pub mod rules;
+#[cfg(feature = "http")]
+#[doc(hidden)]
+pub mod sample;
 pub mod schemas;
 #[doc(hidden)]
 pub mod selectors;

@@ -93,6 +93,8 @@ pub(crate) struct TableLink {
     pub(crate) group: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) sum: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) zone: String,
     pub(crate) cursor: Option<String>,
 }
 
@@ -180,7 +182,8 @@ impl Page {
 
 impl TableLink {
     pub(crate) fn new(name: &CollectionName) -> Self {
-        let [prefix, filter, sort, field, operator, value, search, within, group, sum] = <[String; 10]>::default();
+        let [prefix, filter, sort, field, operator, value, search, within, group, sum, zone] =
+            <[String; 11]>::default();
         Self {
             collection: name.clone(),
             prefix,
@@ -193,6 +196,7 @@ impl TableLink {
             within,
             group,
             sum,
+            zone,
             cursor: None,
         }
     }

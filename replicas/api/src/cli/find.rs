@@ -15,10 +15,10 @@ use tokio::time::sleep;
 use self::groups::GroupOptions;
 use super::documents::{State, excerpt, open};
 use super::output::{Output, Table, patiently, plain};
-use super::sample::{FieldUse, Sample};
 use super::{Error, Source, complete};
 use crate::client::{self, Client, Watch};
 use crate::limits::RECONNECT_PAUSE;
+use crate::sample::{FieldUse, Sample};
 
 const INCOMPLETE: &str = "the core may have more: this edge holds only a part of these documents, or is still copying";
 

@@ -12,9 +12,9 @@ use tokio::time::{Instant, sleep};
 
 use super::find::field;
 use super::output::{Output, Table, patiently};
-use super::sample::{FieldUse, Sample};
 use super::{Error, complete};
 use crate::client::Client;
+use crate::sample::{FieldUse, Sample};
 
 const POLL: Duration = Duration::from_millis(100);
 /// How often the progress is printed where no terminal shows it.

@@ -43,6 +43,7 @@ pub(super) fn form(link: &TableLink, columns: &[String]) -> Markup {
             label { "Search in" input name="within" value=(link.within) placeholder="indexed words, or all fields"; }
             label { "Group by" input name="group" list="fields" value=(link.group) placeholder="shop, $day(at)"; }
             label { "Add up" input name="sum" list="fields" value=(link.sum); }
+            label { "Time zone" input name="zone" value=(link.zone) placeholder="UTC, or Europe/Berlin"; }
         }
     }
 }

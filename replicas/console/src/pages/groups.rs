@@ -2,11 +2,13 @@
 
 use maud::{Markup, html};
 use serde_json::{Map, Value};
+use skerry_api::sample::FieldUse;
 use skerry_model::problem::Problem;
 use skerry_query::{Find, GroupedFind, Grouping, Groups};
 
 use super::filter::{list, list_text};
-use super::table::cell;
+use super::table::{cell, field_warnings};
+use crate::api::Api;
 use crate::html::{count, text};
 use crate::limits::GROUPS_SHOWN_MAX;
 use crate::links::{Page, TableLink};
@@ -15,6 +17,7 @@ pub(super) struct Report<'a> {
     link: &'a TableLink,
     grouping: Grouping,
     by: Vec<String>,
+    summed: Vec<String>,
     /// The count, then the sum and the other values of each field.
     values: Vec<String>,
 }
@@ -25,12 +28,16 @@ impl<'a> Report<'a> {
         let by = list(&link.group)?;
         let count = if by.iter().any(|field| field == "Count") { "$count" } else { "Count" };
         let (mut grouping, mut values) = (Grouping::by(&by).count(count), vec![count.to_owned()]);
-        for path in list(&link.sum)? {
+        if !link.zone.trim().is_empty() {
+            grouping = grouping.time_zone(link.zone.trim());
+        }
+        let summed = list(&link.sum)?;
+        for path in &summed {
             let [sum, mean, min, max] = ["Sum of", "Mean", "Lowest", "Highest"].map(|name| format!("{name} {path}"));
-            grouping = grouping.sum(&sum, &path).avg(&mean, &path).min(&min, &path).max(&max, &path);
+            grouping = grouping.sum(&sum, path).avg(&mean, path).min(&min, path).max(&max, path);
             values.extend([sum, mean, min, max]);
         }
-        Ok((by.len() + values.len() > 1).then_some(Self { link, grouping, by, values }))
+        Ok((by.len() + values.len() > 1).then_some(Self { link, grouping, by, summed, values }))
     }
 
     /// The form may still have a sort order of documents.
@@ -39,7 +46,16 @@ impl<'a> Report<'a> {
         find.limit(GROUPS_SHOWN_MAX).group(self.grouping.clone())
     }
 
-    pub(super) fn show(&self, answer: &Groups) -> Markup {
+    /// The fields whose column is empty in all groups.
+    fn empty_fields(&self, answer: &Groups) -> Vec<(&str, FieldUse)> {
+        let is_empty = |column: &str| answer.groups.iter().all(|group| group.get(column).is_none_or(Value::is_null));
+        let use_of = |field: &str| if field.starts_with('$') { FieldUse::Period } else { FieldUse::Any };
+        let by = self.by.iter().filter(|field| is_empty(field)).map(|field| (field.as_str(), use_of(field)));
+        let summed = self.summed.iter().filter(|field| is_empty(&format!("Mean {field}")));
+        by.chain(summed.map(|field| (field.as_str(), FieldUse::Sum))).collect()
+    }
+
+    pub(super) fn show(&self, api: &Api, answer: &Groups) -> Markup {
         let charted = self.values.get(1).unwrap_or(&self.values[0]);
         // Halved, so that the distance between any two is finite.
         let size = |group: &Map<String, Value>| group.get(charted).and_then(Value::as_f64).unwrap_or(0.0) / 2.0;
@@ -49,6 +65,7 @@ impl<'a> Report<'a> {
         html! {
             h2 { @if answer.more { "The first " } (count(answer.groups.len(), "group")) }
             @if !answer.complete { p class="callout warning" { "This edge holds only a part of these documents." } }
+            (field_warnings(api, &self.link.collection, &self.empty_fields(answer)))
             @for (name, skipped) in &answer.skipped {
                 p class="callout warning" { (text(name)) " leaves out " (count(*skipped, "value")) " of another type." }
             }

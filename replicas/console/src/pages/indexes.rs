@@ -4,6 +4,7 @@ use axum::http::Method;
 use bytes::Bytes;
 use maud::{Markup, html};
 use skerry_api::lifecycle::CollectionSize;
+use skerry_api::sample::FieldUse;
 use skerry_model::limits::NAME_CHARS_MAX;
 use skerry_model::problem::Problem;
 use skerry_model::{CollectionName, IndexName};
@@ -11,6 +12,7 @@ use skerry_query::{IndexList, IndexState, IndexStatus};
 
 use super::collections::{self, Tab};
 use super::filter::{list, list_text};
+use super::table::field_warnings;
 use crate::api::{Api, json};
 use crate::html::{Form, button, count, done, size, table, text};
 use crate::links::Action;
@@ -137,7 +139,11 @@ pub(super) fn offer(api: &Api, collection: &CollectionName, fields: &[String]) -
 pub(super) fn create(api: &Api, collection: &CollectionName, form: &Form) -> Result<Markup, Problem> {
     let (name, fields): (IndexName, _) = (form.parsed("name")?, list(form.text("fields"))?);
     api.send(Method::PUT, &format!("{}/{name}", path(collection)), json(&serde_json::json!({ "fields": fields })))?;
-    Ok(done(html! { p { strong { "Created the index " (name) "." } " Queries use it once it is ready." } }))
+    let uses = Vec::from_iter(fields.iter().map(|field| (field.as_str(), FieldUse::Any)));
+    Ok(done(html! {
+        p { strong { "Created the index " (name) "." } " Queries use it once it is ready." }
+        (field_warnings(api, collection, &uses))
+    }))
 }
 
 pub(super) fn remove(api: &Api, collection: CollectionName, name: &IndexName, form: &Form) -> Result<Markup, Problem> {

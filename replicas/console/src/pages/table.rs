@@ -7,6 +7,7 @@ use maud::{Markup, html};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
+use skerry_api::sample::{FieldUse, Sample};
 use skerry_model::CollectionName;
 use skerry_model::compat::reason::suggests_items_of;
 use skerry_model::problem::{Problem, ProblemKind};
@@ -57,6 +58,20 @@ pub(super) fn page(api: &Api, mut link: TableLink) -> Result<Markup, Problem> {
     })
 }
 
+/// Warns of the fields in which no sampled document has a usable value.
+pub(super) fn field_warnings(api: &Api, collection: &CollectionName, fields: &[(&str, FieldUse)]) -> Markup {
+    if fields.is_empty() {
+        return html! {};
+    }
+    let ask = |find: &Find| api.post(&format!("/v1/collections/{collection}/query"), find).ok()?.json().ok();
+    let sample = Sample::of(collection, Sample::queries().iter().filter_map(ask).collect());
+    html! {
+        @for warning in fields.iter().filter_map(|(field, purpose)| sample.warning(field, *purpose)) {
+            p class="callout warning" { (sentence(&warning)) }
+        }
+    }
+}
+
 struct Table<'a> {
     api: &'a Api,
     link: &'a TableLink,
@@ -73,7 +88,7 @@ impl Table<'_> {
     /// The names of the columns, and the table.
     fn show(&self) -> Result<(Vec<String>, Markup), Problem> {
         if let Some(report) = Report::of(self.link)? {
-            return Ok((Vec::new(), report.show(&self.ask(&report.request(self.find.clone()))?)));
+            return Ok((Vec::new(), report.show(self.api, &self.ask(&report.request(self.find.clone()))?)));
         }
         let mut listing = self.find.clone();
         (listing.limit, listing.cursor) = (u32::try_from(LISTED_MAX).ok(), self.link.cursor.clone());

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Arg, ArgAction, Command};
 use toml::de::DeValue;
 
-use crate::cli::sample::nearest;
+use crate::sample::nearest;
 
 /// Why a line is not TOML, if there is a better reason than that of the parser.
 pub(super) fn of_syntax(line: &str) -> Option<&'static str> {

@@ -7,8 +7,8 @@ use skerry_query::{Grouping, Groups};
 
 use super::{INCOMPLETE, field};
 use crate::cli::output::{Output, Table, plain};
-use crate::cli::sample::{FieldUse, Sample};
 use crate::client::Client;
+use crate::sample::{FieldUse, Sample};
 
 type AddValue = fn(Grouping, &str, &str) -> Grouping;
 

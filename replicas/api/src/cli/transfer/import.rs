@@ -33,9 +33,9 @@ use super::plan::{self, PlannedWrite, Seen};
 use super::tally::{Tally, documents};
 use super::writer::BatchWriter;
 use crate::cli::output::SPINNER_TICK;
-use crate::cli::sample::Sample;
 use crate::cli::{Output, complete, patiently, plain};
 use crate::client::{self, Client};
+use crate::sample::Sample;
 
 /// Import documents from a CSV or JSON file
 ///

@@ -90,6 +90,14 @@ class DocumentsTest {
     }
 
     @Test
+    fun `days follow summer time`() = core.offline { _, notes ->
+        notes.put("zone-a", mapOf("at" to "2026-03-28T22:30:00Z"))
+        notes.put("zone-b", mapOf("at" to "2026-03-29T22:30:00Z"))
+        val days = notes.group(GroupQuery(by = listOf("\$day(at)"), prefix = "zone-", timeZone = "Europe/Berlin"))
+        assertEquals(listOf("2026-03-28", "2026-03-30"), days.groups.map { it["\$day(at)"] })
+    }
+
+    @Test
     fun `a conflict tells null from absent, and a refused write is stranded`() = core.offline { edge, notes ->
         notes.put("both", mapOf("a" to null))
         edge.setOnline(true)

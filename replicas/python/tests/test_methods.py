@@ -70,6 +70,14 @@ def test_writes_obey_their_conditions(open_edge, name):
     assert orders.delete("17") == {"etag": None, "change": "deleted"}
 
 
+def test_days_follow_summer_time(open_edge, name):
+    _, orders = open_edge(name)
+    for key, at in {"a": "2026-03-28T22:30:00Z", "b": "2026-03-29T22:30:00Z"}.items():
+        orders.put(key, {"at": at})
+    days = orders.group(by=["$day(at)"], time_zone="Europe/Berlin")["groups"]
+    assert days == [{"$day(at)": "2026-03-28"}, {"$day(at)": "2026-03-30"}]
+
+
 def test_queries_and_groups_follow_writes(open_edge, name):
     edge, orders = open_edge(name)
     grouping = {"by": ["odd"], "values": {"sum": {"$sum": "n"}}, "sort": ["sum"]}

@@ -257,8 +257,12 @@ impl SharedDocument for JsonDocument {
             let [without, with] = [&run[0].deps[..], &[last.hash]].map(|more| [&heads, more].concat());
             let mut fork = self.fork(&with)?;
             if !known.contains_key(&id)
-                && let Some(edit) = self.edit(&with, &without, (last, id), chooser)?
+                && let Some(mut edit) = self.edit(&with, &without, (last, id), chooser)?
             {
+                // Other writes may have raised questions about the same fields.
+                let is_beside =
+                    |open: &&OpenQuestion| edit.answered.iter().any(|it| it.conflict.path == open.conflict.path);
+                edit.questions.extend(self.questions(Some(&without), chooser)?.all().filter(is_beside).cloned());
                 deltas.extend(
                     self.take(fork.rewrite(&edit, Precedence::Edit, chooser)?, ChangeSource::Trusted)?.into_delta(),
                 );

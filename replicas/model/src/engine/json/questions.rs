@@ -242,9 +242,11 @@ impl Questions {
         QuestionRecord { carried: self.computed, raised: self.raised, ..QuestionRecord::default() }
     }
 
-    /// The record of a change that has seen these questions, and gives the answers of its `basis`.
+    /// The record of a change that has seen these questions, and gives the answers of its `basis`. It answers no question that it carries.
     pub(super) fn record_answers(mut self, basis: Basis<'_>) -> QuestionRecord {
-        let is_answered = |question: &OpenQuestion| basis.answers.contains(&question.conflict.path);
+        let is_carried = |id| basis.late.is_some_and(|late| late.questions.iter().any(|carried| carried.id == id));
+        let is_answered =
+            |question: &OpenQuestion| basis.answers.contains(&question.conflict.path) && !is_carried(question.id);
         let mut answered =
             Vec::from_iter(self.all().filter(|it| is_answered(it)).map(|it| (it.conflict.path.clone(), it.id)));
         if basis.compares_answers {

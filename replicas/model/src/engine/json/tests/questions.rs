@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 
 use super::replay::{OfDocuments, add_up, replicas};
 use super::*;
+use crate::Epoch;
+use crate::engine::lineage::SharedDocument as _;
+use crate::engine::reissue::ChangeName;
 use crate::engine::{Settled, Settlement};
 use crate::policy::{DocumentConflict, DocumentDecision, DocumentResolver, Question};
 
@@ -119,6 +122,27 @@ fn settling_a_part_of_a_fallback_hides_nothing() {
         json!({"n": 4, "status": "completed"}),
         "a working resolver still finds all parts"
     );
+}
+
+#[test]
+fn cancelling_a_duplicate_closes_only_the_questions_that_it_has_raised() {
+    for (status, asked) in [("completed", vec!["/status".to_owned()]), ("open", Vec::new())] {
+        let [mut core, mut ann, mut twin] = replicas(json!({"n": 0, "status": "open"}));
+        core.write_seen(&Write::Patch(json!({"n": 1, "status": "cancelled"})), ASKING);
+        ann.write_seen(&Write::Patch(json!({"n": 2, "status": status})), ASKING);
+        core.accept(&ann, ASKING, false);
+        core.write_seen(&Write::Patch(json!({"n": 4})), ASKING);
+        let before = core.document.clone();
+        let shown = core.read_by(ASKING);
+        let duplicate = twin.patch(json!({"n": 4, "status": "paused"})).unwrap();
+        core.pull(&twin);
+        assert_eq!(core.asked(), ["/status"]);
+
+        let name = ChangeName::of_write(&duplicate, Epoch::default()).unwrap();
+        let context = WriteContext { author: &core.author, time_ms: core.now_ms, number: None, base: None, seen: None };
+        core.document.cancel(&before, &[name.into()], &context, ASKING).unwrap();
+        assert_eq!((core.asked(), core.read_by(ASKING)), (asked, shown));
+    }
 }
 
 /// Ann and Bob answer concurrently, and Bob later. Returns the core after both orders of arrival.

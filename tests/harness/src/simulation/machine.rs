@@ -300,9 +300,7 @@ impl Machine {
             executor: Arc::new(Inline),
             readers: Arc::new(Inline),
         };
-        let mut builder = tokio::runtime::Builder::new_current_thread();
-        builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&self.seed.to_le_bytes()));
-        let runtime = builder.enable_time().start_paused(true).build().expect("a runtime without I/O needs nothing");
+        let runtime = runtime(self.seed);
         let started = Arc::<Mutex<Started>>::default();
         runtime.spawn(run(options, Arc::clone(&started)));
         self.process = Some(Process {
@@ -380,4 +378,12 @@ async fn run(options: Options, started: Arc<Mutex<Started>>) {
     started.lock().services = Some(running.services.clone());
     let reason = running.failed().await;
     started.lock().ended = Some(reason);
+}
+
+/// A runtime with virtual time. A panic in any of its tasks ends the world, so that no failed assertion goes unnoticed.
+pub(super) fn runtime(seed: u64) -> Runtime {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
+    builder.unhandled_panic(tokio::runtime::UnhandledPanic::ShutdownRuntime);
+    builder.enable_time().start_paused(true).build().expect("a runtime without I/O needs nothing")
 }

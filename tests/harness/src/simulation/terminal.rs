@@ -49,11 +49,11 @@ struct Users {
 
 impl Terminal {
     pub(super) fn new(seed: u64, identify: fn(&str) -> Principal) -> Self {
-        let mut builder = tokio::runtime::Builder::new_current_thread();
-        builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
+        let mut tasks = LocalSet::new();
+        tasks.unhandled_panic(tokio::runtime::UnhandledPanic::ShutdownRuntime);
         Self {
-            tasks: LocalSet::new(),
-            runtime: builder.enable_time().start_paused(true).build().expect("a runtime without I/O needs nothing"),
+            tasks,
+            runtime: super::machine::runtime(seed),
             line: Arc::default(),
             users: Arc::new(Users { identify, revocations: watch::Sender::new(0) }),
             busy: Rc::default(),

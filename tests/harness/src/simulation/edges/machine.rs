@@ -130,9 +130,7 @@ impl EdgeMachine {
     pub(crate) fn start(&mut self) {
         let mut random = StdRng::seed_from_u64(self.seed);
         self.seed = random.next_u64();
-        let mut builder = tokio::runtime::Builder::new_current_thread();
-        builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&self.seed.to_le_bytes()));
-        let runtime = builder.enable_time().start_paused(true).build().expect("a runtime without I/O needs nothing");
+        let runtime = crate::simulation::machine::runtime(self.seed);
         let parts = Parts {
             replica: Options {
                 replica: self.replica.clone(),

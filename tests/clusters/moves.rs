@@ -4,8 +4,8 @@ use serde_json::json;
 use skerry_tests::cities::{Line, Mesh, city};
 use skerry_tests::processes::{Edge, until};
 
-use super::link_promises::mesh_with;
-use super::links::{increment, link, put, until_collection, until_count, until_read};
+use super::link_promises::{link_munich_again, mesh_with};
+use super::links::{increment, link, lose_and_restore, put, until_collection, until_count, until_read};
 use super::recover::copy;
 use super::requests::{BINARIES, create, read, sync_status, write};
 
@@ -19,6 +19,14 @@ fn until_it_says(edge: &Edge, words: &str) {
 fn work(edge: &Edge, visitors: i64, lines: &[&str]) {
     increment(&edge.url(), visitors);
     put(&edge.url(), "items/log", &json!({ "lines": lines }));
+}
+
+/// Gives the log a long history, so that it begins a new epoch. Leaves the note "b".
+fn end_epoch(url: &str) {
+    let noise = |seed: u8| (0..1_600).map(|at| blake3::hash(format!("{seed} {at}").as_bytes()).to_string()).collect();
+    for note in (0..14).map(noise).chain(["a", "b"].map(String::from)) {
+        assert_eq!(write(url, "PATCH", "items", "log", &json!({ "note": note })), 200);
+    }
 }
 
 #[test]
@@ -78,10 +86,7 @@ fn an_edge_that_moves_after_an_epoch_repeats_no_acknowledged_change() {
     shop.synced();
     shop.restart_offline();
     put(&shop.url(), "items/log", &json!({ "lines": ["acknowledged", "unsent"] }));
-    let noise = |seed: u8| (0..1_600).map(|at| blake3::hash(format!("{seed} {at}").as_bytes()).to_string()).collect();
-    for note in (0..14).map(noise).chain(["a", "b"].map(String::from)) {
-        assert_eq!(write(&old, "PATCH", "items", "log", &json!({ "note": note })), 200);
-    }
+    end_epoch(&old);
     link(&munich, &old);
     until_collection(&munich, "items");
     until_read(&new, "items/log", &json!({ "lines": ["acknowledged"], "note": "b" }));
@@ -89,6 +94,37 @@ fn an_edge_that_moves_after_an_epoch_repeats_no_acknowledged_change() {
     let has_arrived = |log: &serde_json::Value| log.to_string().contains("unsent");
     let log = until("the unsent line", || read(&new, "items", "log").filter(has_arrived));
     assert_eq!(log, json!({ "lines": ["acknowledged", "unsent"], "note": "b" }));
+}
+
+/// Of the ended epoch, Berlin knows only the shop's last change. The shop has reissued that one, but not the one before.
+#[test]
+fn a_restore_after_a_move_repeats_no_change_before_a_reissue() {
+    let (mut mesh, [berlin, munich]) = mesh_with(&[("items", "json")]);
+    put(&berlin, "items/log", &json!({ "lines": [] }));
+    until_read(&munich, "items/log", &json!({ "lines": [] }));
+    let mut shop = Edge::start(&mesh.cities[1], "shop-1");
+    until_read(&shop.url(), "items/log", &json!({ "lines": [] }));
+    put(&shop.url(), "items/log", &json!({ "lines": ["linked"] }));
+    until_read(&berlin, "items/log", &json!({ "lines": ["linked"] }));
+    let backup = format!("file://{}", mesh.cities[0].folder().join("backup").display());
+    mesh.cut_off(&[1]);
+    put(&shop.url(), "items/log", &json!({ "lines": ["linked", "reissued"] }));
+    shop.synced();
+    mesh.cities[0].cli(&["replica", "remove", "munich"]).unwrap();
+    mesh.cities[0].cli(&["backup", "create", "--to", &backup]).unwrap();
+    shop.point_at(&mesh.cities[0]);
+    until_read(&berlin, "items/log", &json!({ "lines": ["linked", "reissued"] }));
+    shop.restart_offline();
+
+    lose_and_restore(&mut mesh.cities[0], &backup, &["--at", "end"]);
+    link_munich_again(&mesh);
+    until_read(&berlin, "items/log", &json!({ "lines": ["linked", "reissued"] }));
+    put(&berlin, "items/log", &json!({ "lines": ["reissued"] }));
+    end_epoch(&berlin);
+    shop.point_at(&mesh.cities[0]);
+    until("the shop to get the note", || read(&shop.url(), "items", "log").filter(|log| log["note"] == "b"));
+    shop.synced();
+    assert_eq!(read(&berlin, "items", "log"), Some(json!({ "lines": ["reissued"], "note": "b" })));
 }
 
 /// Berlin and Munich, and two stopped edges of Berlin on copies of one folder, with an unsent sale of 10.

@@ -81,7 +81,7 @@ pub(crate) struct Findings {
     pub(crate) contained: BTreeSet<ChangeId>,
     /// Waiting changes whose epoch has ended without a record of its changes.
     pub(crate) forgotten: BTreeSet<ChangeId>,
-    /// Reissues of which an original has come that way.
+    /// Reissues of which an original has come that way, and the changes before such an original.
     pub(crate) original_contained: BTreeSet<ChangeId>,
     /// The responses to probes.
     pub(crate) runs: BTreeMap<(Origin, ShardId), SequenceRuns>,

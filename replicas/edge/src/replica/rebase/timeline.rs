@@ -72,13 +72,23 @@ impl Replica {
         self.doubtful(welcome, |local| self.version_with(local))
     }
 
-    /// The same for the originals that these changes name.
+    /// Like [`Self::doubtful_changes`], for the documents with reissues, and with the originals in place of these. Of an ended epoch, the
+    /// core knows only a writer's last change. If that is an original, it also proves the earlier changes that were never reissued.
     ///
     /// # Errors
     /// [`Error`].
     #[doc(hidden)]
     pub fn doubtful_originals(&self, welcome: &Welcome) -> Result<Vec<(ChangeId, Address, Version)>, Error> {
-        self.doubtful(welcome, |local| reissue::originals(&local.entry.change).into_iter().map(|name| name.version))
+        let originals = |local: &LocalChange<'_>| {
+            Vec::from_iter(reissue::originals(&local.entry.change).into_iter().map(|name| name.version))
+        };
+        let reissued = BTreeSet::from_iter(self.doubtful(welcome, originals)?.into_iter().map(|(_, at, _)| at));
+        let mut chains = self.doubtful(welcome, |local| match originals(local) {
+            named if named.is_empty() => Vec::from_iter(self.version_with(local)),
+            named => named,
+        })?;
+        chains.retain(|(_, at, _)| reissued.contains(at));
+        Ok(chains)
     }
 
     pub(super) fn version_with(&self, LocalChange { entry, change, .. }: &LocalChange<'_>) -> Option<Version> {

@@ -377,10 +377,11 @@ impl Desk {
         } else if problem.is_erased() {
             Some(Excuse::WorkOfErasedJob)
         } else if says("choose its fields") {
-            // The base of a further save has the blind one.
+            // The base of a further save has the blind one. A blind save gets a base when its device retries it.
             let is_further =
                 |base: &Map<String, Value>| ledger.has_blind_write(&marks_in(json!(base).to_string().as_bytes()));
-            write.base.as_ref().is_none_or(is_further).then_some(Excuse::BlindSaveNeedsChoice)
+            (write.base.as_ref().is_none_or(is_further) || ledger.has_blind_write(marks))
+                .then_some(Excuse::BlindSaveNeedsChoice)
         } else if says("it edits a text that has changed since") {
             let is_sent_again = marks.iter().any(|mark| ledger.has_met_loss(*mark));
             (write.base.is_none() && is_sent_again).then_some(Excuse::SpliceLostItsBase)

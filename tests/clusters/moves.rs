@@ -2,9 +2,9 @@
 
 use serde_json::json;
 use skerry_tests::cities::{Line, Mesh, city};
-use skerry_tests::processes::{Edge, until};
+use skerry_tests::processes::{Edge, run, until};
 
-use super::link_promises::{link_munich_again, mesh_with};
+use super::link_promises::{link_munich_again, mesh_with, stranded};
 use super::links::{increment, link, lose_and_restore, put, until_collection, until_count, until_read};
 use super::recover::copy;
 use super::requests::{BINARIES, create, read, sync_status, write};
@@ -125,6 +125,38 @@ fn a_restore_after_a_move_repeats_no_change_before_a_reissue() {
     until("the shop to get the note", || read(&shop.url(), "items", "log").filter(|log| log["note"] == "b"));
     shop.synced();
     assert_eq!(read(&berlin, "items", "log"), Some(json!({ "lines": ["reissued"], "note": "b" })));
+}
+
+/// The removed cluster may still run, and its office may apply the work.
+#[test]
+fn work_that_a_removed_cluster_lists_is_retried_only_once_that_is_retired() {
+    let (mesh, [berlin, munich]) = mesh_with(&[("items", "json")]);
+    let half = "x".repeat(600_000);
+    put(&berlin, "items/log", &json!({}));
+    until_read(&munich, "items/log", &json!({}));
+    let mut shop = Edge::start(&mesh.cities[1], "shop-1");
+    until_read(&shop.url(), "items/log", &json!({}));
+    shop.restart_offline();
+    mesh.cut_off(&[1]);
+    put(&shop.url(), "items/log", &json!({ "shop": half }));
+    put(&munich, "items/log", &json!({ "munich": half }));
+    shop.point_at(&mesh.cities[1]);
+    until("munich to list the work", || stranded(&mesh.cities[1]).pop());
+    mesh.cities[0].cli(&["replica", "remove", "munich"]).unwrap();
+    shop.point_at(&mesh.cities[0]);
+    until_read(&shop.url(), "items/log", &json!({}));
+
+    let command = |arguments: &[&str]| run(BINARIES.edge, &shop.url(), arguments).unwrap();
+    let retry = || {
+        command(&["stranded", "retry", "--all"]);
+        shop.synced();
+        command(&["stranded", "list", "--json"])
+    };
+    assert!(retry().contains("skerry replica retire munich"));
+    assert_eq!(read(&berlin, "items", "log"), Some(json!({})));
+    mesh.cities[0].cli(&["replica", "retire", "munich"]).unwrap();
+    assert_eq!(retry(), "");
+    assert_eq!(read(&berlin, "items", "log"), Some(json!({ "shop": half })));
 }
 
 /// Berlin and Munich, and two stopped edges of Berlin on copies of one folder, with an unsent sale of 10.

@@ -38,7 +38,7 @@ use crate::message::Refusal;
 
 /// The kind of refusal for a retry of work that somebody has applied or discarded.
 pub const ALREADY_DECIDED: &str = "already-decided";
-/// The kind of refusal for a retry of work that a linked cluster lists. Only that cluster can consume its id.
+/// The kind of refusal for a retry of work that another cluster lists, unless that is retired. Only that cluster can consume its id.
 pub const LISTED_ELSEWHERE: &str = "listed-elsewhere";
 
 const FIELD: &str = "retries";

@@ -213,12 +213,19 @@ pub fn refuse_retries(
         {
             return Ok(refusal(problem.kind.name(), problem.detail));
         }
-        let other = ticket.home.and_then(|(cluster, _)| context.catalog.links.other(cluster).ok());
-        Ok(other.and_then(|(other, _)| {
-            refusal(
-                LISTED_ELSEWHERE,
-                format!("cluster {} lists this work: apply it there, or sync with it and retry", other.name),
-            )
+        let other = ticket.home.filter(|(home, _)| *home != context.cluster);
+        let other = other.and_then(|(home, _)| context.catalog.links.members.get(&home)).filter(|it| !it.is_retired());
+        Ok(other.and_then(|other| {
+            let name = &other.description.name;
+            let detail = if other.is_linked() {
+                format!("cluster {name} lists this work: apply it there, or sync with it and retry")
+            } else {
+                format!(
+                    "the removed cluster {name} lists this work, and may have applied it: link it again, or run `skerry replica retire \
+                     {name}` and retry"
+                )
+            };
+            refusal(LISTED_ELSEWHERE, detail)
         }))
     };
     for ((collection, _), changes) in &mut *documents {

@@ -1,6 +1,6 @@
 //! Generated cases that have failed.
 
-use super::order::Action::{CountLine, Remove, RemoveLine, Sell, Set, SetInSlot, Type};
+use super::order::Action::{ClearLines, CountLine, Remove, RemoveLine, Sell, Set, SetInSlot, Type};
 use super::order::{Action, Edit, Form};
 use super::play::{Life, Setup};
 use super::{Case, Detour, STOCK};
@@ -121,4 +121,10 @@ fn a_value_that_a_linked_removal_uncovers_yields_under_a_resolver_too() {
     for later in [Remove(1), Set(1)] {
         check(Setup { life: Life::CreatedTwice, ..Setup::of(STOCK) }, Detour::Link { after: 0 }, &own[1..], &[later]);
     }
+}
+
+#[test]
+fn a_further_write_keeps_the_item_that_a_removal_has_spared() {
+    let own = [(CountLine(2), Form::Patch, 0), (ClearLines, Form::Put, 0), (Set(0), Form::Put, 0)];
+    check(Setup::of("json"), Detour::Restore { has_epoch: true }, &own, &[Set(0), CountLine(2)]);
 }

@@ -220,7 +220,8 @@ fn merge(late: &LateWrite<'_>, present: &Present<'_>, content: Option<&Fields>, 
             let Some(content) = content else { return resolved() };
             let branch = Branch::of(late, engine, chooser)?;
             let times = present.times();
-            return others::merge_in_time((late, &branch), (content, times.as_ref()), present).and_then(Merged::of);
+            return others::merge_in_time((late, &branch), (&mut content.clone(), times.as_ref()), present)
+                .and_then(Merged::of);
         }
         (Mode::Retry | Mode::Apply, Chooser::Lww | Chooser::Json) => forced()?,
         (Mode::Retry, _) => resolved().or_else(|_| forced())?,

@@ -22,9 +22,10 @@ struct Contested {
 }
 
 /// Merges a branch, whose last write is `late`, with the `content` that others have left. Without `times`, the branch counts as later.
+/// `content` gets the [values that the write uncovers](uncovered_values), which further writes of the branch must meet too.
 pub(super) fn merge_in_time(
     (late, branch): (&LateWrite<'_>, &Branch),
-    (content, times): (&Fields, Option<&LastWrites>),
+    (content, times): (&mut Fields, Option<&LastWrites>),
     present: &Present<'_>,
 ) -> Result<(Viewed, LateMerge), Error> {
     let Present { engine, chooser, .. } = *present;
@@ -34,7 +35,8 @@ pub(super) fn merge_in_time(
     let mut restored = Value::Object(content.clone());
     let Replaced { removed, changed } = Replaced::by(late, engine, &restored, times)?;
     removed.into_iter().for_each(|(path, candidate)| set(&mut restored, path, Some(candidate.value.clone())));
-    let content = restored.as_object().expect("only fields and items were set");
+    *content = into_fields(restored.clone()).expect("only fields and items were set");
+    let content = &*content;
     let mut first = branch.just_before(Some(content));
     if let Chooser::Document(..) = chooser {
         first = times.latest().map_or(first, |last| beside(late, Write::Put(content.clone()), last));

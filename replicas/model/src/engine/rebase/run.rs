@@ -92,7 +92,7 @@ impl Progress {
     }
 
     fn merge(&mut self, late: &LateWrite<'_>, present: &Present<'_>) -> Result<Option<Rebased>, Error> {
-        let viewed = others::merge_in_time((late, &self.branch), (&self.others, self.times.as_ref()), present)?;
+        let viewed = others::merge_in_time((late, &self.branch), (&mut self.others, self.times.as_ref()), present)?;
         let Merged { content, late: mut merge } = Merged::of(viewed)?;
         let mut content = Value::from(content);
         // Splices were merged in another way, which this write must not undo.

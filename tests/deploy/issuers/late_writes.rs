@@ -72,6 +72,32 @@ fn a_stale_form_doubles_nothing_in_a_document_that_was_deleted_and_is_back() {
 }
 
 #[test]
+fn a_save_after_refused_work_is_no_concurrent_creation() {
+    let (core, provider) = start(1, &RIGHTS);
+    let office = core.token("office", "write");
+    let edge = open(&core, "ann", &provider.token(json!({})));
+    sync(&edge);
+    edge.inner().set_online(false);
+    let first = json!({ "to": "ann", "lines": ["valve"] });
+    edge.write(order("1"), whole(&json!({ "to": "ann", "lines": [] }))).unwrap();
+    edge.write(order("1"), whole(&first)).unwrap();
+    core.operator(&["schema", "set", "orders", r#"{"required": ["price"]}"#]).unwrap();
+    sync(&edge);
+    let entries = until("both entries", || Some(list(&core, &office)).filter(|entries| entries.len() == 2));
+    core.operator(&["schema", "remove", "orders"]).unwrap();
+    sync(&edge);
+    edge.inner().set_online(false);
+    for entry in entries {
+        core.operator(&["stranded", "apply", entry["id"].as_str().unwrap()]).unwrap();
+    }
+
+    edge.write(order("1"), whole(&json!({ "to": "ann", "lines": ["valve", "pipe"] }))).unwrap();
+    sync(&edge);
+    assert_eq!(stored(&core, "orders", "1"), first);
+    contains(core.text(&await_entry(&core, &office), &office), "pipe");
+}
+
+#[test]
 fn concurrent_creations_under_a_selector_merge() {
     let (core, provider) = start(1, &RIGHTS);
     let edge = open(&core, "ann", &provider.token(json!({})));

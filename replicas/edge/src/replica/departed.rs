@@ -18,9 +18,9 @@ use skerry_model::{Epoch, ShardId};
 use super::document::object;
 use super::stored::StoredDocument;
 use super::{Answer, Error, PendingPhase, Replica, RequestError, stored_value};
-use crate::keys::DocumentId;
 use crate::keys::cursor::CopyMode;
 use crate::keys::departed::{Departed, ROWS};
+use crate::keys::{DocumentId, OutboxSlot};
 
 type DocumentInEpoch = (Epoch, Box<dyn MergeDocument>);
 
@@ -38,11 +38,14 @@ impl Replica {
     pub(super) fn selected_creation(
         &self,
         collection: &Collection,
-        shard: ShardId,
+        (shard, place): (ShardId, &DocumentId),
         write: &Write,
     ) -> Answer<Option<SelectedCreation>> {
         let Some(standing) = self.shards.get(&shard).map(|shard| &shard.standing) else { return Ok(None) };
+        // The save may have the content of a stranded change, which a person can apply to a document of any age.
+        let follows_stranded = self.stranded_before(place, OutboxSlot { shard, position: u64::MAX }).next().is_some();
         let cursor = match standing.cursor.in_feed() {
+            _ if follows_stranded => SelectedCreation::UNKNOWN_CURSOR,
             Some(reached) => reached.scn,
             None if standing.copying == CopyMode::First && !standing.returning => return Ok(None),
             None => SelectedCreation::UNKNOWN_CURSOR,

@@ -152,7 +152,7 @@ impl Replica {
         let lacks_published = stored.head.as_ref().is_none_or(|head| head.view.is_none());
         let is_blind = lacks_published && seen.is_none() && self.is_selected_by_content(&target.place);
         let creation = match is_blind && !create_only {
-            true => self.selected_creation(&target.collection, target.shard, &request.write)?,
+            true => self.selected_creation(&target.collection, (target.shard, &target.place), &request.write)?,
             false if lacks_published => self.continued_creation(&target.place, &request.write, seen)?,
             false => None,
         };

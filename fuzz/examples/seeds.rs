@@ -74,6 +74,9 @@ fn links() -> Result<Seeds, Box<dyn Error>> {
         documents: Vec::new(),
         reach: link::Reach::Documents(0),
         is_ahead: false,
+        is_piece: false,
+        keys: Vec::new(),
+        announced: Vec::new(),
     };
     let body = link::ReplyBody::Answer(Box::new(answer));
     ciborium::into_writer(&link::Reply { received_ms: 1, sent_ms: 2, body }, &mut reply)?;

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::io::{self, Cursor, Write};
 
-use skerry_files::{CsvWriter, Event, Format, Input, Keys, Options, Record};
+use skerry_files::{CsvWriter, Event, ExistingFields, Format, Input, Keys, Options, Record};
 use skerry_model::DocumentKey;
 use skerry_model::document::View;
 
@@ -32,6 +32,16 @@ pub fn check(file: &[u8]) {
         }
         writer.finish(&mut |part| table.write_all(part)).expect("a vector takes every byte");
         assert_eq!(read(&table, &Options::default()), found);
+        patch_each_other(&found);
+    }
+}
+
+/// Converts each document to the types of the first one, as `import --patch` does.
+fn patch_each_other(found: &[(DocumentKey, View)]) {
+    let documents = Vec::from_iter(found.iter().map(|(_, view)| view.object().expect("a view is JSON")));
+    let existing = ExistingFields::of(&documents).for_patches();
+    for mut patch in documents.clone() {
+        let _may_be_refused = existing.convert(&mut patch, documents.first());
     }
 }
 

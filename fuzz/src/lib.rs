@@ -12,6 +12,7 @@ pub mod files;
 pub mod frames;
 pub mod ingress;
 pub mod links;
+pub mod options;
 pub mod queries;
 pub mod schemas;
 

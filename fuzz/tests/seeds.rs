@@ -83,3 +83,8 @@ fn links_hold() {
 fn attachments_hold() {
     check("attachments", skerry_fuzz::attachments::check);
 }
+
+#[test]
+fn options_hold() {
+    check("options", skerry_fuzz::options::check);
+}

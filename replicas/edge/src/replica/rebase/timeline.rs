@@ -72,8 +72,8 @@ impl Replica {
         self.doubtful(welcome, |local| self.version_with(local))
     }
 
-    /// Like [`Self::doubtful_changes`], for the documents with reissues, and with the originals in place of these. Of an ended epoch, the
-    /// core knows only a writer's last change. If that is an original, it also proves the earlier changes that were never reissued.
+    /// Like [`Self::doubtful_changes`], but only for documents with a reissue, and each reissue is replaced by its originals. Of an ended
+    /// epoch, the core knows only a writer's last change. If that change is an original, the core also has the writer's earlier changes.
     ///
     /// # Errors
     /// [`Error`].

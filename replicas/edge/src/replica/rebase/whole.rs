@@ -178,7 +178,8 @@ impl Replica {
     }
 }
 
-/// Whether the later changes to a member's document would meet the same objection. A retry that a person has forestalled is no objection.
+/// Whether the core would refuse the later changes to a member's document for the same reason. It would not if it has refused only a
+/// retry, because the work is decided already or is listed in another cluster.
 fn concerns_document(refusal: &Refusal) -> bool {
     is_cause(refusal) && ![ALREADY_DECIDED, LISTED_ELSEWHERE].contains(&refusal.kind.as_str())
 }

@@ -121,3 +121,35 @@ fn is_same_loss(one: &Conflict, other: &Conflict, text: &[String]) -> bool {
         && one.candidates.len() == other.candidates.len()
         && one.candidates.iter().zip(&other.candidates).all(is_same)
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::engine::json::{JsonEngine, JsonSettings};
+
+    #[test]
+    fn without_times_each_write_wins_although_the_clock_has_gone_back() {
+        let engine = JsonEngine::new(JsonSettings { template: None, text: Vec::new() }).unwrap();
+        let writer = "van".parse().unwrap();
+        let mut run = Run::default();
+        let mut seen = json!({ "price": 1 });
+        let mut content = json!({ "price": 2 });
+        for (patch, time_ms) in [(json!({ "note": 1 }), 2_000), (json!({ "price": 3 }), 1_000)] {
+            let write = Write::Patch(patch.clone());
+            let late = LateWrite { write: &write, seen: seen.as_object().unwrap(), writer: &writer, time_ms };
+            let present = Present {
+                content: content.as_object(),
+                deleted: None,
+                history: None,
+                engine: &engine,
+                chooser: Chooser::Lww,
+                text: &[],
+            };
+            assert_eq!(run.rebase(&late, &present).unwrap().unwrap().write, write);
+            json_patch::merge(&mut seen, &patch);
+            json_patch::merge(&mut content, &patch);
+        }
+    }
+}

@@ -143,7 +143,7 @@ pub(super) struct Branch {
     /// The base with the late writes.
     own: Box<dyn MergeDocument>,
     pub(super) writes: usize,
-    /// Just before the first late write, in milliseconds since 1970.
+    /// Just before the earliest late write, in milliseconds since 1970.
     earlier_ms: i64,
 }
 
@@ -163,6 +163,8 @@ impl Branch {
     /// The writer of this write has seen [`Self::content`].
     pub(super) fn add(&mut self, late: &LateWrite<'_>, chooser: Chooser<'_>) -> Result<(), Error> {
         self.writes += 1;
+        // The writer's clock may have gone back.
+        self.earlier_ms = self.earlier_ms.min(late.time_ms.saturating_sub(1));
         apply(&mut *self.own, late.write, (&Author { origin: late.writer.clone(), ..core(2) }, late.time_ms), chooser)
     }
 

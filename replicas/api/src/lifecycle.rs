@@ -199,6 +199,7 @@ impl Deadline {
     }
 }
 
+/// Whether a time matches [`UTC_PATTERN`].
 fn is_utc(time: &str) -> bool {
     let has_seconds = matches!(time.as_bytes().get(10..), Some([b'T', _, _, b':', _, _, b':', ..]));
     has_seconds && (time.ends_with('Z') || time.ends_with("+00:00"))

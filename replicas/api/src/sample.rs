@@ -34,6 +34,12 @@ pub enum FieldUse {
 }
 
 impl FieldUse {
+    /// The use of a field by which documents are grouped, such as `shop` or `$day(at)`.
+    #[must_use]
+    pub fn of_group(field: &str) -> Self {
+        if field.starts_with('$') { Self::Period } else { Self::Any }
+    }
+
     fn takes(self, value: &Value) -> bool {
         let time = || value.as_str().and_then(WrittenTime::parse);
         match self {
@@ -58,10 +64,15 @@ impl FieldUse {
 }
 
 impl Sample {
-    /// The queries whose answers make a sample.
+    /// The query for a further page of a sample. `None` if these are enough.
     #[must_use]
-    pub fn queries() -> [Find; 2] {
-        ["$key", "-$key"].map(|order| Find::all().sort([order]).limit(DOCUMENTS_PER_END))
+    pub fn next_query(pages: &[FoundPage]) -> Option<Find> {
+        let order = match pages {
+            [] => "$key",
+            [first] if first.cursor.is_some() => "-$key",
+            _ => return None,
+        };
+        Some(Find::all().sort([order]).limit(DOCUMENTS_PER_END))
     }
 
     #[must_use]

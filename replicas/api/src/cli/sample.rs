@@ -15,9 +15,11 @@ impl Sample {
     /// It is empty if the collection cannot be read. The command itself then reports the cause.
     pub async fn take(client: &Client, collection: &CollectionName) -> Self {
         let mut pages = Vec::new();
-        for find in Self::queries() {
-            let answer = client.find(collection, &find, Consistency::Local).await.ok();
-            pages.extend(answer.and_then(|answer| answer.into_page().ok()));
+        while let Some(find) = Self::next_query(&pages)
+            && let Ok(answer) = client.find(collection, &find, Consistency::Local).await
+            && let Ok(page) = answer.into_page()
+        {
+            pages.push(page);
         }
         Self::of(collection, pages)
     }

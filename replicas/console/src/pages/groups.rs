@@ -49,8 +49,8 @@ impl<'a> Report<'a> {
     /// The fields whose column is empty in all groups.
     fn empty_fields(&self, answer: &Groups) -> Vec<(&str, FieldUse)> {
         let is_empty = |column: &str| answer.groups.iter().all(|group| group.get(column).is_none_or(Value::is_null));
-        let use_of = |field: &str| if field.starts_with('$') { FieldUse::Period } else { FieldUse::Any };
-        let by = self.by.iter().filter(|field| is_empty(field)).map(|field| (field.as_str(), use_of(field)));
+        let by =
+            self.by.iter().filter(|field| is_empty(field)).map(|field| (field.as_str(), FieldUse::of_group(field)));
         let summed = self.summed.iter().filter(|field| is_empty(&format!("Mean {field}")));
         by.chain(summed.map(|field| (field.as_str(), FieldUse::Sum))).collect()
     }

@@ -63,8 +63,12 @@ pub(super) fn field_warnings(api: &Api, collection: &CollectionName, fields: &[(
     if fields.is_empty() {
         return html! {};
     }
-    let ask = |find: &Find| api.post(&format!("/v1/collections/{collection}/query"), find).ok()?.json().ok();
-    let sample = Sample::of(collection, Sample::queries().iter().filter_map(ask).collect());
+    let ask = |find: Find| api.post(&format!("/v1/collections/{collection}/query"), &find).ok()?.json().ok();
+    let mut pages = Vec::new();
+    while let Some(page) = Sample::next_query(&pages).and_then(ask) {
+        pages.push(page);
+    }
+    let sample = Sample::of(collection, pages);
     html! {
         @for warning in fields.iter().filter_map(|(field, purpose)| sample.warning(field, *purpose)) {
             p class="callout warning" { (sentence(&warning)) }

@@ -64,10 +64,7 @@ impl GroupOptions {
         answer: &Groups,
         output: Output,
     ) {
-        let by = self
-            .group_by
-            .iter()
-            .map(|field| (field.clone(), field, if field.starts_with('$') { FieldUse::Period } else { FieldUse::Any }));
+        let by = self.group_by.iter().map(|field| (field.clone(), field, FieldUse::of_group(field)));
         let is_empty =
             |name: &String| answer.groups.iter().filter_map(|group| group.get(name)).all(|it| it.is_null() || it == 0);
         let columns = by.chain(self.values().map(|(name, path, _, purpose)| (name, path, purpose)));

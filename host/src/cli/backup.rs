@@ -241,7 +241,7 @@ struct Line {
 
 impl Line {
     fn of(archive: &restored::Archive) -> Self {
-        let time = |scn: Scn| i64::try_from(scn.millis()).unwrap_or(i64::MAX);
+        let time = Scn::time_ms;
         Self {
             cluster: archive.cluster(),
             timeline: archive.timeline(),

@@ -109,6 +109,13 @@ impl Scn {
         self.0 >> 16
     }
 
+    /// [`Self::millis`] in the type of other times. It has only 48 bits.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn time_ms(self) -> i64 {
+        self.millis().cast_signed()
+    }
+
     /// The SCN after `last`: max(proposed, last + 1).
     ///
     /// # Errors

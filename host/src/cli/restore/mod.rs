@@ -338,7 +338,7 @@ pub(super) fn parse_moment(text: Option<&str>) -> Result<MomentText, Error> {
 
 /// The time of an SCN, for people.
 pub(super) fn utc_of(scn: Scn) -> String {
-    utc(i64::try_from(scn.millis()).unwrap_or(i64::MAX))
+    utc(scn.time_ms())
 }
 
 /// A moment for people.

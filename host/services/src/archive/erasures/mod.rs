@@ -87,7 +87,7 @@ fn unerased_with_times(replica: &ShardState, markers: &[Marker]) -> Result<BTree
     let rows = replica.store();
     let mut documents = BTreeMap::new();
     for Marker { collection, key, scn, requested_ms } in markers {
-        let time_ms = requested_ms.unwrap_or_else(|| i64::try_from(scn.millis()).unwrap_or(i64::MAX));
+        let time_ms = requested_ms.unwrap_or(scn.time_ms());
         for (age, life) in lives.of(collection).iter().rev().filter(|life| life.born <= *scn).enumerate() {
             // The last collection keeps the erasure in the ledger, even if it never had the key.
             let id = (life.id, key.clone());

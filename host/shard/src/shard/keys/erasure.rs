@@ -40,7 +40,7 @@ impl Erasure {
     /// In milliseconds since 1970.
     #[must_use]
     pub fn time_ms(&self) -> i64 {
-        self.requested_ms.unwrap_or_else(|| i64::try_from(self.version.scn.millis()).unwrap_or(i64::MAX))
+        self.requested_ms.unwrap_or(self.version.scn.time_ms())
     }
 }
 

@@ -83,6 +83,9 @@ impl Replica {
             Vec::from_iter(reissue::originals(&local.entry.change).into_iter().map(|name| name.version))
         };
         let reissued = BTreeSet::from_iter(self.doubtful(welcome, originals)?.into_iter().map(|(_, at, _)| at));
+        if reissued.is_empty() {
+            return Ok(Vec::new());
+        }
         let mut chains = self.doubtful(welcome, |local| match originals(local) {
             named if named.is_empty() => Vec::from_iter(self.version_with(local)),
             named => named,

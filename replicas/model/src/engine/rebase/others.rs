@@ -34,8 +34,10 @@ pub(super) fn merge_in_time(
     };
     let mut restored = Value::Object(content.clone());
     let Replaced { removed, changed } = Replaced::by(late, engine, &restored, times)?;
-    removed.into_iter().for_each(|(path, candidate)| set(&mut restored, path, Some(candidate.value.clone())));
-    *content = into_fields(restored.clone()).expect("only fields and items were set");
+    if !removed.is_empty() {
+        removed.into_iter().for_each(|(path, candidate)| set(&mut restored, path, Some(candidate.value.clone())));
+        *content = into_fields(restored.clone()).expect("only fields and items were set");
+    }
     let content = &*content;
     let mut first = branch.just_before(Some(content));
     if let Chooser::Document(..) = chooser {

@@ -18,6 +18,8 @@ mod echoes;
 #[cfg(test)]
 mod epochs;
 #[cfg(test)]
+mod lives;
+#[cfg(test)]
 mod questions;
 #[cfg(test)]
 mod rejoin;

@@ -215,3 +215,24 @@ fn a_retry_is_not_judged_by_the_document_of_a_lost_core() {
     play.edge.retry_all();
     assert_eq!(play.outcome().order["paid"], true);
 }
+
+#[test]
+fn splices_that_two_edges_rebase_at_once_add_no_line() {
+    let mut play = Play::new(Setup::of(STOCK));
+    play.world.core.write(&at(), Write::Patch(json!({ "report": "" }))).unwrap();
+    play.sync();
+    let other = &mut play.world.edges[0];
+    other.settle(&mut play.world.core);
+    let typed = |word: &str| write_of(&json!({ "splice": [{ "path": "/report", "at": 0, "insert": word }] }));
+    play.edge.write(&at(), typed("pump ")).unwrap();
+    other.write(&at(), typed("pipe ")).unwrap();
+    play.world.core.write(&at(), Write::Patch(json!({ "price": 5 }))).unwrap();
+    play.begin_epoch();
+    play.rebase();
+    let other = &mut play.world.edges[0];
+    other.push(&mut play.world.core, false, false);
+    while other.pull(&play.world.core, false, false) {}
+    other.settle(&mut play.world.core);
+    let report = play.outcome().order["report"].take();
+    assert!(report == "pump pipe " || report == "pipe pump ", "{report}");
+}

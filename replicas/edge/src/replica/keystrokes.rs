@@ -6,9 +6,8 @@
 use serde_bytes::ByteArray;
 use serde_json::{Map, Value};
 use skerry_model::document::{self, View};
-use skerry_model::engine::json::{spliced, texts};
+use skerry_model::engine::json::{as_splices, spliced, texts};
 
-use super::rebase::content::as_splices;
 use super::stranded::StrandedRow;
 use super::write::json;
 use super::{Error, Replica};

@@ -140,7 +140,7 @@ pub use self::runs::{ChangeRun, change_runs};
 use self::shape::Shape;
 pub(crate) use self::splice::merged_between_words;
 #[doc(hidden)]
-pub use self::splice::spliced;
+pub use self::splice::{as_splices, spliced};
 pub use self::splice::{merged_by_character, splices_between, texts};
 pub(crate) use self::table::same;
 pub(crate) use self::times::{LastWrite, LastWrites};

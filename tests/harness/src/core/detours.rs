@@ -5,7 +5,7 @@ use skerry_channel::refused::RefusedWork;
 use skerry_host::evaluate::refused::{Applied, deleted_content, restate};
 use skerry_host::evaluate::removal::cut_off_past;
 use skerry_host::evaluate::undelete::undelete;
-use skerry_host::evaluate::{Context, WorkingDocument};
+use skerry_host::evaluate::{Context, WorkingDocument, renew_shared};
 use skerry_host::shard::record::{DocumentEffect, Documents, Effect};
 use skerry_model::engine::Write;
 use skerry_model::problem::Problem;
@@ -41,6 +41,18 @@ impl Core {
         let collection = context.catalog.collection(&at.collection).expect("the collection exists");
         let (working, _) = WorkingDocument::load(&*self.shards[0].rows, &context, collection, &at.key, None)?;
         self.log(&context, cut_off_past(&context, collection, working)?);
+        Ok(())
+    }
+
+    /// Gives a shared document a new epoch, even if it is deleted.
+    ///
+    /// # Errors
+    /// Why it cannot have one.
+    pub fn begin_shared_epoch(&mut self, at: &Address) -> Result<(), Problem> {
+        let context = self.context();
+        let collection = context.catalog.collection(&at.collection).expect("the collection exists");
+        let (working, _) = WorkingDocument::load(&*self.shards[0].rows, &context, collection, &at.key, None)?;
+        self.log(&context, renew_shared(&context, collection, working)?);
         Ok(())
     }
 

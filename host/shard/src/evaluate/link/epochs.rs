@@ -4,6 +4,7 @@
 use std::mem::swap;
 
 use skerry_model::Epoch;
+use skerry_model::document::View;
 use skerry_model::engine::lineage::{Copies, Lineage, OldEpoch};
 use skerry_model::engine::{Error, MergeDocument};
 use skerry_model::limits::LATE_CHANGES_MAX;
@@ -18,6 +19,9 @@ use crate::messages::link::{LinkedChanges, LinkedContent, MergeOutcome};
 use crate::shard::keys::feed::Received;
 use crate::shard::keys::stranded::Cause;
 use crate::shard::mistake::Mistake;
+
+/// Why some writes were not merged, and the document that has them.
+type Unmerged = (String, Option<View>);
 
 /// The side with the lower epoch.
 struct OldSide {
@@ -36,6 +40,25 @@ impl OldSide {
 
     fn epoch(&mut self) -> OldEpoch<'_> {
         OldEpoch { document: &mut *self.document, number: self.number, lineage: &self.lineage }
+    }
+
+    /// What `working` lacks of this side, after a merge that has ended with this `refusal`.
+    fn unmerged(
+        &mut self,
+        working: &WorkingDocument,
+        refusal: Option<String>,
+        chooser: Chooser<'_>,
+    ) -> Result<Vec<Unmerged>, Error> {
+        let mut unmerged = Vec::new();
+        if let Some(reason) = refusal {
+            unmerged.push((reason, self.document.view(chooser)?.view));
+        }
+        if let Some(json) = working.merge.as_deref().and_then(MergeDocument::json) {
+            let formers = json.unmerged_candidates(&working.lineage, self.epoch(), chooser)?;
+            let reason = "they belong to a deleted document, which was a candidate of a conflict";
+            unmerged.extend(formers.into_iter().map(|former| (reason.to_owned(), Some(former))));
+        }
+        Ok(unmerged)
     }
 }
 
@@ -68,8 +91,7 @@ impl LinkedMerge<'_> {
         }
         let resolver = context.resolver(&collection.policy)?;
         let chooser = chooser(&collection.policy, resolver.as_ref()).for_key(document.key.as_str());
-        if let Some(reason) = self.rebase(working, &mut old, changes, chooser)? {
-            let content = old.document.view(chooser)?.view;
+        for (reason, content) in self.rebase(working, &mut old, changes, chooser)? {
             if content != working.view {
                 self.strand(
                     Cause::NotMerged,
@@ -82,14 +104,14 @@ impl LinkedMerge<'_> {
         Ok(if working.epoch == document.epoch { self.outcome(working) } else { MergeOutcome::Complete })
     }
 
-    /// Gives `working`, which has the higher epoch, the late changes. Returns the reason if some were refused.
+    /// Gives `working`, which has the higher epoch, the late changes.
     fn rebase(
         &self,
         working: &mut WorkingDocument,
         old: &mut OldSide,
         changes: &LinkedChanges,
         chooser: Chooser<'_>,
-    ) -> Result<Option<String>, Problem> {
+    ) -> Result<Vec<Unmerged>, Problem> {
         let mut copied = merge_document(working).scratch();
         let before = copied.version();
         // If two clusters merged their late changes at once, only one of their epochs could stay.
@@ -112,7 +134,7 @@ impl LinkedMerge<'_> {
             let new = self.concluded(working, &before, &mut deltas)?;
             self.push(working, changes, new, Some(deltas), None);
         }
-        Ok(refusal)
+        Ok(old.unmerged(working, refusal, chooser)?)
     }
 
     /// Merges many late changes at once, and begins a further epoch. Only the home does that, if it can get the history.
@@ -121,7 +143,7 @@ impl LinkedMerge<'_> {
         working: &mut WorkingDocument,
         old: &mut OldSide,
         chooser: Chooser<'_>,
-    ) -> Result<Option<String>, Problem> {
+    ) -> Result<Vec<Unmerged>, Problem> {
         if !(self.collection.is_home(self.context.cluster) || old.is_too_long_to_send()) {
             return Err(Problem::new(
                 ProblemKind::Refused,
@@ -130,7 +152,8 @@ impl LinkedMerge<'_> {
         }
         let json = working.merge.as_deref_mut().and_then(MergeDocument::as_json).expect("the caller has checked it");
         let (content, refusal) = json.absorb_late(&working.lineage, old.epoch(), chooser)?;
+        let unmerged = old.unmerged(working, refusal, chooser)?;
         working.end_epoch(self.context, self.collection, content)?;
-        Ok(refusal)
+        Ok(unmerged)
     }
 }

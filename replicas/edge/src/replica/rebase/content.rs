@@ -9,7 +9,7 @@ use skerry_channel::creation::SelectedCreation;
 use skerry_channel::message::Collection;
 use skerry_model::DocumentKey;
 use skerry_model::document::{self, View};
-use skerry_model::engine::json::{spliced, splices_between, texts};
+use skerry_model::engine::json::{as_splices, texts};
 use skerry_model::engine::rebase::{
     LateWrite, Mode, Present, Run, as_edit_of_template, changes_in_vain, edits_missing_value, named_fields, rebase,
     uncovered_values, with_added_fields, with_named_fields,
@@ -191,7 +191,8 @@ impl PresentVersion<'_> {
         }
         // No value can be later than the write if the document is as its writer saw it.
         let is_contested = content.as_ref() != Some(&seen) || json.has_listed_losers() || run.seen().is_some();
-        let history = Some(&*json).filter(|_| mode == Mode::Automatic && is_contested && self.may_lose(&late));
+        let may_lose = mode == Mode::Automatic && is_contested && self.may_lose(&late)?;
+        let history = Some(&*json).filter(|_| may_lose);
         let present = Present { history, ..present };
         let rebased = if mode == Mode::Automatic { run.rebase(&late, &present) } else { rebase(&late, &present, mode) };
         let context = WriteContext { base: revived.as_ref(), seen: content.as_ref(), ..*context };
@@ -202,18 +203,17 @@ impl PresentVersion<'_> {
     /// Whether a write may lose against later values. Otherwise it counts as the latest one, so that the core sees all its values.
     ///
     /// A legacy core takes no list of losers, so a value that lost would vanish. And no core checks such a value against the write rule or
-    /// the schema.
-    fn may_lose(&self, late: &LateWrite<'_>) -> bool {
-        let passes = || {
-            let before = View::of(late.seen).ok()?;
-            let after = late.forced_on(late.seen, self.engine).ok()?.view;
-            if let Some(schema) = self.schema {
-                self.resolvers.check_write(schema, Some(&before), after.as_ref()).ok()?;
-            }
-            self.rule.as_ref().map_or(Some(()), |rule| rule.verdict(self.key, Some(&before), after.as_ref())?.ok())
-        };
-        let is_unchecked = self.rule.is_none() && self.schema.is_none();
-        !self.has_legacy_core && (is_unchecked || passes().is_some())
+    /// the schema. So this fails with the rule's refusal, because a resolver may drop even the latest value.
+    fn may_lose(&self, late: &LateWrite<'_>) -> Answer<bool> {
+        if self.has_legacy_core || (self.rule.is_none() && self.schema.is_none()) {
+            return Ok(!self.has_legacy_core);
+        }
+        let before = View::of(late.seen)?;
+        let after = late.forced_on(late.seen, self.engine)?.view;
+        let verdict = |rule: &KnownRule| rule.verdict(self.key, Some(&before), after.as_ref());
+        let is_allowed = self.rule.as_ref().map_or(Some(Ok(())), verdict).transpose()?.is_some();
+        let fits = |schema| self.resolvers.check_write(schema, Some(&before), after.as_ref()).is_ok();
+        Ok(is_allowed && self.schema.is_none_or(fits))
     }
 
     /// `None` if the change has no base to merge against.
@@ -379,11 +379,6 @@ pub(super) fn apply_operation(
         }
     };
     Ok(document.apply_seen(&write, &WriteContext { seen: seen.as_ref(), ..*context }, basis)?)
-}
-
-/// The splices that turn `seen` into `wanted`, if the two differ only in their texts.
-pub(in crate::replica) fn as_splices(seen: &Fields, wanted: &Fields, text: &[String]) -> Option<Value> {
-    splices_between(seen, wanted, text).filter(|splices| spliced(splices, text, seen).is_ok_and(|it| it == *wanted))
 }
 
 fn depends_on(earlier: StrandedId, path: &str) -> Problem {

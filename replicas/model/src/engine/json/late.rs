@@ -21,7 +21,7 @@ use super::replay::annotation::Annotation;
 use super::replay::three_way::{into_fields, set};
 use super::walk::milliseconds;
 use super::{JsonDocument, JsonEngine, OpenQuestion, chunk, merged_by_character, splices_between, within};
-use crate::document;
+use crate::document::{self, View};
 use crate::engine::lineage::{Copies, EpochContent, EpochId, Lineage, OldEpoch, SharedDocument, Stream, StreamEnd};
 use crate::engine::rebase::{LateWrite, Mode, Present, Rebased, rebase};
 use crate::engine::reissue::{ChangeName, Duplicate, NamedWriter, Presence, REMOVED_ONCE};
@@ -35,7 +35,7 @@ const COPY_MARK: u8 = 0xc0;
 const COPY_NUMBER: u64 = (1 << NUMBER_BITS) - 2;
 
 /// Edits of a deleted document must not mix with a new one, or bring back content that has left the disks.
-const GONE: &str = "another cluster has deleted the document meanwhile";
+const GONE: &str = "one of the clusters has deleted the document meanwhile";
 
 type Fields = Map<String, Value>;
 
@@ -94,7 +94,8 @@ pub fn is_other_copy(error: &Error) -> bool {
 /// The effect of some changes on the view, to be written to another version.
 struct Edit {
     before: Fields,
-    after: Fields,
+    /// `None` for a delete.
+    after: Option<Fields>,
     author: Author,
     time_ms: i64,
     /// Whether texts merge by character.
@@ -121,12 +122,18 @@ struct Relation<'a> {
     id: EpochId,
     /// The old changes that may be late, each after its dependencies.
     changes: Vec<ChangeMetadata<'a>>,
-    /// The changes that the newer epoch had at its start.
-    inherited: EpochContent,
-    /// Whether the old document has all of these.
+    /// The changes that the newer epoch did not have at its start.
+    late: BTreeMap<ChangeHash, OriginalId>,
+    /// The changes that belong to the document of the newer epoch, and not to another one with the same key.
+    continued: BTreeSet<ChangeHash>,
+    /// Whether the old document has all changes with which the newer epoch began.
     has_seen_start: bool,
-    /// Whether the old document was deleted before the newer epoch began.
-    is_gone: bool,
+}
+
+impl Relation<'_> {
+    fn without_copy(&self, copies: &BTreeMap<OriginalId, ChangeHash>) -> Vec<ChangeHash> {
+        self.late.iter().filter(|(_, original)| !copies.contains_key(original)).map(|(hash, _)| *hash).collect()
+    }
 }
 
 pub(super) fn version_of(heads: impl IntoIterator<Item = ChangeHash>) -> Version {
@@ -169,36 +176,34 @@ impl SharedDocument for JsonDocument {
         most: usize,
         chooser: Chooser<'_>,
     ) -> Result<Copies, Error> {
-        let Some(Relation { old, id, changes, inherited, has_seen_start, is_gone }) = self.relation(lineage, old)?
-        else {
-            return Ok(Copies::unrelated());
-        };
-        let late = |change| OriginalId::of(change, id).filter(|original| !original.is_in(&inherited));
+        let Some(relation) = self.relation(lineage, old)? else { return Ok(Copies::unrelated()) };
         let known = self.copies();
-        let missing = changes.iter().filter_map(late).filter(|original| !known.contains_key(original));
-        within("the late changes of a document", missing.count(), most)?;
+        let mut missing = relation.without_copy(&known);
+        within("the late changes of a document", missing.len(), most)?;
+        let Relation { old, changes, late, continued, has_seen_start, .. } = relation;
+        missing.retain(|hash| !continued.contains(hash));
+        let mut refusal = (old.exists() && old.shows_any(&missing)).then(|| GONE.to_owned());
 
+        // Only a document resolver learns of a delete. Earlier releases copy none.
+        let copies_deletes = matches!(chooser, Chooser::Document(..)) && self.has_recorded_times();
         let mut copier = Copier { start: self.at(lineage.start())?, tips: BTreeMap::new(), fork: None };
-        let (mut made, mut refusal, mut fresh) = (Changes::default(), None, BTreeSet::new());
+        let mut made = Changes::default();
         for change in &changes {
-            let creates = late(change).is_some()
-                && (old.is_unwritten(&change.deps)
-                    || ChangeMark::of(&change.actor, change.message.as_deref()) == ChangeMark::Begins);
-            if creates || change.deps.iter().any(|hash| fresh.contains(hash)) {
-                fresh.insert(change.hash);
-            }
-            let from = if creates && is_gone { &[][..] } else { &change.deps };
+            let from = if old.creates(change) { &[][..] } else { &change.deps };
             let mut tips = copier.tips_of(&change.deps);
-            match late(change) {
+            match late.get(&change.hash).copied() {
                 Some(original) if let Some(copy) = known.get(&original) => tips = BTreeSet::from([*copy]),
-                Some(_) if is_gone && !fresh.contains(&change.hash) => refusal = old.exists().then(|| GONE.to_owned()),
-                Some(original) if let Some(edit) = old.edit(from, &[change.hash], (change, original), chooser)? => {
+                Some(original)
+                    if continued.contains(&change.hash)
+                        && let Some(edit) = old.edit(from, &[change.hash], (change, original), chooser)?
+                        && (edit.after.is_some() || copies_deletes) =>
+                {
                     let mut fork = copier.fork(self, &tips)?;
                     match fork.rewrite(&edit, Precedence::ByTime, chooser) {
                         Ok(copy) => {
                             made.add(self.take(copy, ChangeSource::Trusted)?);
                             tips = fork.document.get_heads().into_iter().collect();
-                            copier.fork = Some(fork);
+                            copier.fork = Some(fork).filter(|fork| !fork.deleted);
                         }
                         Err(error @ Error::Unavailable { .. }) => return Err(error),
                         Err(error) => refusal = Some(error.to_string()),
@@ -209,11 +214,19 @@ impl SharedDocument for JsonDocument {
             }
             copier.tips.insert(change.hash, tips);
         }
+        let is_deleted = old.view(chooser)?.view.is_none();
+        let is_copied_creation = |change: &ChangeMetadata<'_>| {
+            old.creates(change) && late.contains_key(&change.hash) && continued.contains(&change.hash)
+        };
         // A delete that has not seen all edits is overruled.
-        if has_seen_start && old.view(chooser)?.view.is_none() {
-            let tips = copier.tips_of(&old.document.get_heads());
-            let delete = copier.fork(self, &tips)?.delete().unwrap_or_default();
-            made.add(self.take(delete, ChangeSource::Trusted)?);
+        if is_deleted && has_seen_start {
+            let mut fork = copier.fork(self, &copier.tips_of(&old.document.get_heads()))?;
+            // The resolver asks about the edits that a delete has not seen. This delete would drop them and the question.
+            if old.questions(None, chooser)?.is_empty() && fork.view(chooser)?.view.is_some() {
+                made.add(self.take(fork.delete().unwrap_or_default(), ChangeSource::Trusted)?);
+            }
+        } else if is_deleted && self.exists() && changes.iter().any(is_copied_creation) {
+            refusal = Some("one of two creations of the document was deleted again".to_owned());
         }
         Ok(Copies { deltas: made.into_delta().into_iter().collect(), refusal })
     }
@@ -258,6 +271,7 @@ impl SharedDocument for JsonDocument {
             let mut fork = self.fork(&with)?;
             if !known.contains_key(&id)
                 && let Some(mut edit) = self.edit(&with, &without, (last, id), chooser)?
+                && edit.after.is_some()
             {
                 // Other writes may have raised questions about the same fields.
                 let is_beside =
@@ -288,6 +302,10 @@ impl SharedDocument for JsonDocument {
         };
         next.map(|next| next.creation().map(|created| (Box::new(next) as _, created))).transpose()
     }
+}
+
+fn begins_anew(change: &ChangeMetadata<'_>) -> bool {
+    ChangeMark::of(&change.actor, change.message.as_deref()) == ChangeMark::Begins
 }
 
 fn with_changes(mut content: EpochContent, changes: &[ChangeMetadata<'_>], id: EpochId) -> EpochContent {
@@ -349,12 +367,15 @@ impl JsonDocument {
         chooser: Chooser<'_>,
     ) -> Result<(EpochContent, Option<String>), Error> {
         let own = self.content(lineage.id())?;
-        let Some(Relation { old, id, changes, is_gone, .. }) = self.relation(lineage, old)? else {
-            return Ok((own, Copies::unrelated().refusal));
-        };
-        if is_gone {
+        let Some(relation) = self.relation(lineage, old)? else { return Ok((own, Copies::unrelated().refusal)) };
+        let missing = relation.without_copy(&self.copies());
+        let Relation { old, id, changes, continued, .. } = relation;
+        let is_foreign = |change: &&ChangeMetadata<'_>| !continued.contains(&change.hash) || begins_anew(change);
+        let foreign = BTreeSet::from_iter(changes.iter().filter(is_foreign).map(|change| change.hash));
+        if old.shows_any(&Vec::from_iter(missing.into_iter().filter(|hash| foreign.contains(hash)))) {
             return Ok((with_changes(own, &changes, id), Some(GONE.to_owned())));
         }
+        let heads = old.document.get_heads();
         let (known, mut late, mut last) = (own.clone().with(&lineage.ended()?), BTreeSet::new(), None);
         // A change that needed no copy is in the past of a later one that has a copy.
         let is_known = |change: &&ChangeMetadata<'_>| OriginalId::of(change, id).is_some_and(|it| it.is_in(&known));
@@ -364,20 +385,47 @@ impl JsonDocument {
             late.insert(change.hash);
             last = OriginalId::of(change, id).map(|original| (change, original)).or(last);
         }
-        let heads = old.document.get_heads();
         let named = changes.iter().filter(|change| late.contains(&change.hash)).flat_map(|change| &change.deps);
         let base: Vec<_> = named.chain(&heads).filter(|hash| !late.contains(hash)).copied().collect();
         let edit = last.map(|last| old.edit(&base, &heads, last, chooser)).transpose()?.flatten();
+        let edit = edit.filter(|edit| edit.after.is_some());
         let mut merged = self.clone();
         let refusal = match edit.map(|edit| merged.rewrite(&edit, Precedence::ByTime, chooser)).transpose() {
             Err(error @ Error::Unavailable { .. }) => return Err(error),
             Err(error) => Some(error.to_string()),
             Ok(_) => {
                 *self = merged;
-                old.deleted.then(|| "it was deleted after many late writes".to_owned())
+                old.view(chooser)?.view.is_none().then(|| "it was deleted after many late writes".to_owned())
             }
         };
         Ok((with_changes(own, &changes, id), refusal))
+    }
+
+    /// The documents with late edits that have no copy here, and that readers of the `old` epoch saw only as candidates of a conflict.
+    ///
+    /// # Errors
+    /// The same as [`MergeDocument::view`].
+    #[doc(hidden)]
+    pub fn unmerged_candidates(
+        &self,
+        lineage: &Lineage,
+        old: OldEpoch<'_>,
+        chooser: Chooser<'_>,
+    ) -> Result<Vec<View>, Error> {
+        let Some(relation) = self.relation(lineage, old)? else { return Ok(Vec::new()) };
+        let missing = relation.without_copy(&self.copies());
+        let mut documents = relation.old.former_documents_with(&missing)?;
+        if missing.iter().any(|hash| !relation.continued.contains(hash)) {
+            let open = self.questions(None, chooser)?;
+            let mut lost = relation.old.questions(None, chooser)?.joined();
+            lost.retain(|question| question.conflict.path.is_empty() && open.all().all(|kept| kept != question));
+            documents.extend(lost.into_iter().flat_map(|it| it.conflict.candidates).map(|candidate| candidate.value));
+        }
+        documents.into_iter().filter_map(into_fields).map(|fields| Ok(View::of(&fields)?)).collect()
+    }
+
+    fn creates(&self, change: &ChangeMetadata<'_>) -> bool {
+        self.is_unwritten(&change.deps) || begins_anew(change)
     }
 
     /// `None` if it is not known which changes of the old epoch are late.
@@ -397,13 +445,17 @@ impl JsonDocument {
             start = old.at(epoch.lineage.start())?.heads;
         }
         let (inherited, changes) = (EpochContent::default().with(&ended), old.document.get_changes_meta(&start));
-        let seen = with_changes(EpochContent::default(), &changes, id);
         let start = self.at(lineage.start())?;
         let is_purged =
             start.deleted || ended.iter().any(|it| it.number >= epoch.number && it.content.deletes.is_some());
-        let is_gone = is_purged || (self.replaces(old) && self.fork(&start.heads)?.replaces(old));
+        let recreated_ms = self.fork(&start.heads)?.recreated_ms();
+        let originals = changes.iter().filter_map(|change| Some((change.hash, OriginalId::of(change, id)?)));
+        let late = BTreeMap::from_iter(originals.filter(|(_, original)| !original.is_in(&inherited)));
+        let continued =
+            old.continued_changes(&late.keys().copied().collect(), |began_ms| !is_purged && began_ms == recreated_ms);
+        let seen = with_changes(EpochContent::default(), &changes, id);
         let has_seen_start = ended.last().is_some_and(|last| last.id == id && last.content.is_in(&seen));
-        Ok(Some(Relation { old, id, changes, inherited, has_seen_start, is_gone }))
+        Ok(Some(Relation { old, id, changes, late, continued, has_seen_start }))
     }
 
     /// Whether one of the `later` changes removes a value that one of the `earlier` ones has written.
@@ -458,9 +510,11 @@ impl JsonDocument {
         let (questions, deciders) = (self.closed_between(to, from, chooser)?, self.deciders_of(change.hash, chooser));
         // A write on a decision that was rolled back can seem to have no effect. A rollback must still find it.
         let is_recorded = !answered.is_empty() || !questions.is_empty() || !deciders.is_empty();
-        let Some(after) = after.filter(|after| before.as_ref() != Some(after) || is_recorded || undeletes) else {
+        let is_delete = || self.document.get_change_by_hash(&change.hash).is_some_and(|it| Annotation::is_delete(&it));
+        let has_effect = before != after || is_recorded || undeletes;
+        if !has_effect || (after.is_none() && !is_delete()) {
             return Ok(None);
-        };
+        }
         // A resolver may have deleted the document. A new one replaces that content.
         let before = if before.is_some() { before } else { view(from, Chooser::Lww)? };
         let kind = ActorKind::of(&change.actor);
@@ -470,7 +524,7 @@ impl JsonDocument {
         };
         Ok(Some(Edit {
             before: before.map_or_else(|| Ok(self.settings.template.clone()), |view| view.object())?,
-            after: after.object()?,
+            after: after.map(|view| view.object()).transpose()?,
             author: Author {
                 origin: writer.unwrap_or_else(|_| Origin::core().into()),
                 incarnation: 0,
@@ -488,15 +542,19 @@ impl JsonDocument {
     /// Writes an edit to the present version. It leaves a change even if it has no effect, as the proof that it has arrived.
     fn rewrite(&mut self, edit: &Edit, precedence: Precedence, chooser: Chooser<'_>) -> Result<Changes, Error> {
         let viewed = self.view(chooser)?;
-        let (present, basis) =
-            (viewed.view.map(|it| it.object()).transpose()?, Basis::new(chooser, viewed.fallback.is_none()));
+        let (author, number) = (&edit.author, Some(COPY_NUMBER + 1));
+        let context = WriteContext { author, time_ms: edit.time_ms, number, base: None, seen: None };
+        if edit.undeletes && viewed.view.is_none() {
+            return self.undelete_copy(&context, chooser);
+        }
+        let present = viewed.view.map(|it| it.object()).transpose()?;
+        let basis = Basis::new(chooser, viewed.fallback.is_none());
         let mut rebased = self.restated(edit, present.as_ref(), precedence, chooser)?;
         rebased.late.deciders.join(&edit.deciders, edit.time_ms);
         rebased.late.questions.extend(edit.questions.iter().cloned());
         let answers = Vec::from_iter(edit.answered.iter().map(|it| it.conflict.path.clone()));
         let basis = Basis { answers: &answers, is_needed: edit.undeletes, ..basis };
-        let (author, number) = (&edit.author, Some(COPY_NUMBER + 1));
-        let context = WriteContext { author, time_ms: edit.time_ms, number, base: None, seen: present.as_ref() };
+        let context = WriteContext { seen: present.as_ref(), ..context };
         let before = self.version();
         let written = match self.apply_rebased(&rebased, &context, basis, 0)? {
             Some(written) => written,
@@ -515,11 +573,11 @@ impl JsonDocument {
     ) -> Result<Rebased, Error> {
         let Edit { before, after, .. } = edit;
         let text = Vec::from_iter(self.settings.text.iter().cloned());
-        let typed_on = |fields: &Fields| merged_by_character([before, after], fields.clone(), &text);
-        let write = Write::Put(after.clone());
+        let typed_on = |fields: &Fields| merged_by_character([before, after.as_ref()?], fields.clone(), &text);
+        let write = after.clone().map_or(Write::Delete, Write::Put);
         let Some(present) = present else { return Ok(write.into()) };
         if edit.is_typed
-            && typed_on(before).as_ref() == Some(after)
+            && typed_on(before) == *after
             && let Some(splices) = typed_on(present).and_then(|typed| splices_between(present, &typed, &text))
         {
             return Ok(Write::Operation(splices).into());
@@ -536,6 +594,6 @@ impl JsonDocument {
             chooser,
             text: &text,
         };
-        Ok(rebase(&late, &present, Mode::Automatic)?.expect("a PUT to a document has an effect"))
+        Ok(rebase(&late, &present, Mode::Automatic)?.expect("a PUT or a delete of a document has an effect"))
     }
 }

@@ -90,8 +90,58 @@ impl JsonDocument {
         let graph = self.graph.of(&self.document);
         let lives = self.merger(None, &graph, Chooser::Lww.into()).lives.shown;
         let firsts = lives.iter().map(|life| &graph.changes[*life]);
-        let time = |first: &ChangeNode| self.corrections.get(&first.hash).copied().unwrap_or(first.time);
-        firsts.map(|first| (first.mark == ChangeMark::Begins).then(|| time(first))).collect()
+        firsts.map(|first| self.beginning(first)).collect()
+    }
+
+    fn beginning(&self, first: &ChangeNode) -> Option<i64> {
+        (first.mark == ChangeMark::Begins).then(|| self.corrections.get(&first.hash).copied().unwrap_or(first.time))
+    }
+
+    /// The changes that belong to the document of a newer epoch. `continues` says whether that is the life with this beginning. A `late`
+    /// creation merges with that document, unless its writer has deleted it.
+    pub(super) fn continued_changes(
+        &self,
+        late: &BTreeSet<ChangeHash>,
+        continues: impl Fn(Option<i64>) -> bool,
+    ) -> BTreeSet<ChangeHash> {
+        let graph = self.graph.of(&self.document);
+        let mut continued = BTreeSet::new();
+        let mut has_seen = Vec::with_capacity(graph.changes.len());
+        for (number, node) in graph.changes.iter().enumerate() {
+            let follows = node.parents.iter().any(|parent| has_seen[*parent]);
+            let belongs = match *node.lives {
+                [first] if first == number && late.contains(&node.hash) => !follows,
+                [first] if first == number => continues(self.beginning(node)),
+                _ => node.lives.iter().any(|first| continued.contains(&graph.changes[*first].hash)),
+            };
+            has_seen.push(follows || belongs);
+            continued.extend(belongs.then_some(node.hash));
+        }
+        continued
+    }
+
+    /// Whether one of these changes belongs to the document that readers see, or saw last.
+    pub(super) fn shows_any(&self, changes: &[ChangeHash]) -> bool {
+        let graph = self.graph.of(&self.document);
+        let merger = self.merger(None, &graph, Chooser::Lww.into());
+        graph.numbers(changes).into_iter().any(|change| merger.counts(change))
+    }
+
+    pub(crate) fn has_former_lives(&self) -> bool {
+        let graph = self.graph.of(&self.document);
+        let merger = self.merger(None, &graph, Chooser::Lww.into());
+        self.exists() && (!merger.lives.former.is_empty() || merger.carried_lives().next().is_some())
+    }
+
+    /// The former documents that have one of these edits.
+    pub(super) fn former_documents_with(&self, edits: &[ChangeHash]) -> Result<Vec<Value>, Error> {
+        let graph = self.graph.of(&self.document);
+        let merger = self.merger(None, &graph, Chooser::Lww.into());
+        let mut edits = graph.numbers(edits);
+        edits.retain(|edit| graph.changes[*edit].is_edit);
+        let formers = merger.lives.former.iter().map(|lives| merger.of_lives(lives));
+        let edited = formers.filter(|former| edits.iter().any(|edit| former.counts(*edit)));
+        edited.map(|former| former.value(&*former.document()?)).collect()
     }
 
     /// A legacy replica creates a document again inside the objects of the deleted one. A concurrent edit would mix the two

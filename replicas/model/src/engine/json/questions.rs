@@ -63,8 +63,23 @@ pub(crate) struct OpenQuestion {
 impl OpenQuestion {
     pub(super) fn new(causes: Vec<ChangeHash>, reason: String, mut conflict: Conflict) -> Self {
         let id = question_id(causes, &conflict.path);
-        conflict.candidates.sort_by(|one, other| (one.time, &one.origin).cmp(&(other.time, &other.origin)));
+        sort_by_time(&mut conflict.candidates);
         Self { id, reason, conflict, deletes: false }
+    }
+
+    /// No later replay finds these again.
+    fn has_former_documents(&self) -> bool {
+        self.deletes && self.conflict.candidates.len() > 2
+    }
+
+    /// Adds the candidates of further writes. The id then covers all values, so that an answer closes no question with edits that it
+    /// has not seen.
+    pub(super) fn widen(&mut self, more: &[Candidate]) {
+        let candidates = &mut self.conflict.candidates;
+        add_candidates(candidates, more);
+        sort_by_time(candidates);
+        let values = crate::cbor::encode(&Vec::from_iter(candidates.iter().map(|candidate| &candidate.value)));
+        self.id = ByteArray::new(hash(&[&self.id[..], &values]));
     }
 }
 
@@ -89,6 +104,10 @@ pub(crate) struct QuestionRecord {
 impl QuestionRecord {
     pub(super) fn has_questions(&self) -> bool {
         !self.carried.is_empty() || !self.raised.is_empty() || !self.chosen.is_empty()
+    }
+
+    pub(super) fn close(&mut self, questions: &[OpenQuestion]) {
+        self.answered.extend(questions.iter().map(|question| (question.conflict.path.clone(), question.id)));
     }
 
     pub(super) fn values(&self) -> impl Iterator<Item = &Value> {
@@ -152,8 +171,9 @@ impl Questions {
         for (change, record) in records {
             let role = graph.writes.get(&change).map(|link| link.role);
             let raised = if role.is_none_or(|role| role == Role::Settlement) { &[][..] } else { &record.raised };
-            if role.is_none() && !record.raised.is_empty() && deletion_stands(merger, change) {
-                self.raised.extend(record.raised.iter().cloned());
+            if role.is_none() && !record.raised.is_empty() {
+                let stands = deletion_stands(merger, change);
+                self.raised.extend(record.raised.iter().filter(|it| stands || it.has_former_documents()).cloned());
             }
             let lasts = |question: &&OpenQuestion| question.conflict.path.is_empty() || merger.counts(change);
             self.recorded.extend(record.carried.iter().chain(raised).filter(lasts).cloned());
@@ -183,6 +203,7 @@ impl Questions {
         // The numbers of the changes follow the order of their arrival.
         self.recorded.sort_by_cached_key(|question| (question.id, crate::cbor::encode(question)));
         self.computed.sort_by_cached_key(|question| (question.id, crate::cbor::encode(question)));
+        self.share_deleted_edits();
         self.retain(|question| closed.insert(question.id));
         let pairs_at = |path: &str| {
             let ids = concurrent_edits(merger, path).into_iter().map(|pair| question_id(graph.hashes(&pair), path));
@@ -190,6 +211,17 @@ impl Questions {
         };
         self.other_pairs = self.paths().into_iter().flat_map(pairs_at).collect();
         Ok(edits.len())
+    }
+
+    /// A new epoch joins questions under the id of the first. So of two records with one id, either may have edits that the other lacks.
+    fn share_deleted_edits(&mut self) {
+        let mut candidates = BTreeMap::<_, Vec<_>>::new();
+        for question in self.all().filter(|question| question.deletes) {
+            add_candidates(candidates.entry(question.id).or_default(), &question.conflict.candidates);
+        }
+        for question in self.recorded.iter_mut().chain(&mut self.computed).chain(&mut self.raised) {
+            add_candidates(&mut question.conflict.candidates, candidates.get(&question.id).map_or(&[], Vec::as_slice));
+        }
     }
 
     /// One question for each path, with the reasons and the latest candidates of all.
@@ -287,6 +319,10 @@ fn deletion_stands(merger: &Merger<'_>, record: usize) -> bool {
     let has_recorded =
         |later: usize| later != record && graph.changes[later].record().is_some() && graph.saw(later, record);
     graph.writes.values().all(is_known) || !(is_replayed || merger.scope().ones().any(has_recorded))
+}
+
+fn sort_by_time(candidates: &mut [Candidate]) {
+    candidates.sort_by(|one, other| (one.time, &one.origin).cmp(&(other.time, &other.origin)));
 }
 
 fn add_candidates(known: &mut Vec<Candidate>, more: &[Candidate]) {

@@ -137,6 +137,13 @@ pub fn splices_between(seen: &Map<String, Value>, wanted: &Map<String, Value>, t
     (!splices.is_empty()).then(|| json!({ "splice": splices }))
 }
 
+/// The splices that turn `seen` into `wanted`, if the two differ only in their texts.
+#[doc(hidden)]
+#[must_use]
+pub fn as_splices(seen: &Map<String, Value>, wanted: &Map<String, Value>, text: &[String]) -> Option<Value> {
+    splices_between(seen, wanted, text).filter(|splices| spliced(splices, text, seen).is_ok_and(|it| it == *wanted))
+}
+
 /// `present` with the characters that `wanted` has inserted into the texts of `seen`, and without those that it has removed.
 /// Unlike a merge by lines, this brings back no text that `present` lacks. `None` if an edited text is missing somewhere.
 #[must_use]

@@ -6,19 +6,20 @@
 use automerge::{ChangeHash, ReadDoc as _};
 use serde_json::Value;
 
-use super::JsonDocument;
 use super::bytes::Changes;
 use super::choose::Detail;
+use super::graph::clock::Past;
 use super::graph::{Graph, overlap};
 use super::late::version_of;
-use super::provenance::Provenance;
+use super::provenance::{Loser, Provenance};
 use super::replay::annotate::{Edit, Extras};
 use super::replay::annotation::{Annotation, WriteKind};
 use super::write::Task;
+use super::{JsonDocument, OpenQuestion};
 use crate::document::View;
 use crate::engine::Version;
 use crate::engine::{Delta, Error, WriteContext};
-use crate::policy::Chooser;
+use crate::policy::{Candidate, Chooser};
 
 impl JsonDocument {
     /// Takes back all deletes. The caller must [repair](crate::engine::MergeDocument::repair) the document afterwards.
@@ -27,6 +28,27 @@ impl JsonDocument {
     /// [`Error::Refused`] if the document is not deleted, or has no content left. The document is unchanged.
     #[doc(hidden)]
     pub fn undelete(&mut self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Delta, Error> {
+        self.undelete_closing(&[], context, chooser).map(|changes| changes.encode())
+    }
+
+    /// Takes back the copy of a late delete, which is the last change. Unlike a direct delete, it records the questions that it raises.
+    pub(super) fn undelete_copy(&mut self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Changes, Error> {
+        let heads = self.document.get_heads();
+        let last = heads.iter().filter_map(|head| self.document.get_change_meta_by_hash(head));
+        let before = Vec::from_iter(last.flat_map(|change| change.deps));
+        let earlier = self.questions(Some(&before), chooser)?;
+        let open = self.questions(None, chooser)?;
+        let raised = Vec::from_iter(open.all().filter(|it| earlier.all().all(|old| old != *it)).cloned());
+        self.deleted = true;
+        self.undelete_closing(&raised, context, chooser)
+    }
+
+    fn undelete_closing(
+        &mut self,
+        questions: &[OpenQuestion],
+        context: &WriteContext<'_>,
+        chooser: Chooser<'_>,
+    ) -> Result<Changes, Error> {
         let refused = || Error::Refused { reason: "the document has no deleted content to bring back".to_owned() };
         let deleted = self.document.get_heads();
         let graph = self.detached().graph.of(&self.document);
@@ -38,7 +60,9 @@ impl JsonDocument {
         let mut changes = Changes::default();
         let mut annotation = None;
         if let Chooser::Document(..) = chooser {
-            annotation = Some(self.seen_before_deletes(&graph.hashes(&written), chooser)?.ok_or_else(refused)?);
+            let mut seen = self.seen_before_deletes(&graph.hashes(&written), chooser)?.ok_or_else(refused)?;
+            seen.questions.get_or_insert_default().close(questions);
+            annotation = Some(seen);
             // A replay takes an annotated change right after a delete for a creation.
             changes.add(next.commit_repair(Extras::default(), &[], None, context)?);
         }
@@ -49,9 +73,23 @@ impl JsonDocument {
             let edits = graph.edits(&past).filter(|edit| overlap(&graph.changes[*edit].lives, &lives));
             changes.add(next.commit_undelete(None, Some(&graph.hashes(&graph.latest(edits))), context)?);
         }
+        let carried = self.ended_carried_lives(&graph, &past);
+        let losers = Vec::from_iter(carried.into_iter().map(|life| (None, Loser::whole(life))));
+        if !losers.is_empty() {
+            let provenance = Provenance { losers, ..Provenance::default() };
+            changes.add(next.commit_repair(Extras { provenance, ..Extras::default() }, &[], None, context)?);
+        }
         next.count_deletes(deleted.into_iter().collect());
         *self = next;
-        Ok(changes.encode())
+        Ok(changes)
+    }
+
+    /// The former lives from earlier epochs that the deletes after the `written` changes have ended.
+    fn ended_carried_lives(&self, graph: &Graph, written: &Past) -> Vec<Candidate> {
+        let is_last_delete = |change: &usize| graph.changes[*change].deletes() && !graph.is_in(*change, written);
+        let deletes = (0..graph.changes.len()).filter(is_last_delete);
+        let seen = graph.hashes(&Vec::from_iter(deletes.flat_map(|delete| graph.changes[delete].parents.clone())));
+        self.merger(Some(&seen), graph, Chooser::Lww.into()).carried_lives().cloned().collect()
     }
 
     /// The last version before the deletes, with its view. `None` if the document is not deleted, or has no content left.

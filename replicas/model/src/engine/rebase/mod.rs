@@ -33,7 +33,7 @@ use self::temporary::Branch;
 #[doc(hidden)]
 pub use self::temporary::{LateMerge, created_by};
 pub use self::temporary::{LateWrite, add_hidden_candidates, decided};
-use super::json::{JsonDocument, LastWrites, merged_between_words, spliced, splices_between};
+use super::json::{JsonDocument, LastWrites, as_splices, merged_between_words, spliced, splices_between};
 use super::{Engine, Error, Viewed, Write};
 use crate::document;
 use crate::policy::{Chooser, Conflict};
@@ -98,6 +98,10 @@ pub fn rebase(late: &LateWrite<'_>, present: &Present<'_>, mode: Mode) -> Result
     // A document resolver sees no confirmation, but the later one wins. It would undo what the resolver has merged into that value.
     let write = if merges_documents && present.content != Some(late.seen) { Mode::Retry } else { mode }.write_of(late);
     let has_losers = mode == Mode::Automatic && present.history.is_some_and(JsonDocument::has_listed_losers);
+    let may_delete = write == Write::Delete && (merges_documents || present.content == Some(late.seen));
+    if may_delete && has_losers && present.history.is_some_and(JsonDocument::has_former_lives) {
+        return Err(mode.refusal("the delete would also drop the edits of an earlier document with this key"));
+    }
     if present.content == Some(late.seen) && !(has_losers && matches!(write, Write::Put(_) | Write::Patch(_))) {
         return Ok(Some(write.into()));
     }
@@ -202,6 +206,10 @@ impl Merged {
         let write = match (self.content, present.content, late.write) {
             (Some(merged), Some(content), Write::Patch(Value::Object(patch))) if !merges_documents => {
                 patch_or_put(patch, content, merged)
+            }
+            // A PUT would merge with further concurrent edits by lines.
+            (Some(merged), Some(content), Write::Operation(_)) => {
+                as_splices(content, &merged, present.text).map_or(Write::Put(merged), Write::Operation)
             }
             (Some(merged), ..) => Write::Put(merged),
             (None, None, _) if !self.late.has_questions() => return Ok(None),

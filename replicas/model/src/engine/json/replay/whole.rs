@@ -218,6 +218,13 @@ impl<'a> Whole<'a> {
             let steps = if has_fields { document::steps(&path) } else { Vec::new() };
             let mut question = self.question(&steps, reason, &conflict, histories);
             question.deletes = decided.document.is_none();
+            if question.deletes {
+                // Only the question keeps what the resolver deletes.
+                let formers = self.history.merger.former_lives()?;
+                if !formers.is_empty() || histories.iter().any(|(side, _)| self.lineage.latest_edits(side).len() > 1) {
+                    question.widen(&formers);
+                }
+            }
             result.questions.push(question);
         }
         (result.document, result.calls) = (decided.document.map(Value::Object), result.calls + 1);

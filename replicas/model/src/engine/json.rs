@@ -58,7 +58,7 @@
 //! | json/questions.rs, answers.rs, reliance.rs | what a resolver leaves to a person, and which of its versions a document builds on |
 //! | json/runs.rs, transitions.rs, chain.rs | the versions and documents that the writers of changes saw |
 //! | json/renew.rs | a new epoch: the same content with a short history |
-//! | json/late.rs | late changes of linked clusters, copied into a newer epoch |
+//! | json/late/ | late changes of linked clusters, copied into a newer epoch |
 //! | json/sync.rs | the sync protocol of Automerge clients |
 //! | json/bytes.rs | the encoding of versions, deltas and saved documents |
 

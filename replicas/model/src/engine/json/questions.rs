@@ -67,7 +67,7 @@ impl OpenQuestion {
         Self { id, reason, conflict, deletes: false }
     }
 
-    /// No later replay finds these again.
+    /// The delete has ended these documents, so no later replay can offer them again.
     fn has_former_documents(&self) -> bool {
         self.deletes && self.conflict.candidates.len() > 2
     }

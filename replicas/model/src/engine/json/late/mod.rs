@@ -3,30 +3,29 @@
 //! Each copy has an actor of its own, which names the original. It is made on a fork that has only the start of the epoch and
 //! the copies of the original's past, because the bytes of a change depend on all changes beside it.
 
+mod edit;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use automerge::legacy::{OpId, OpType};
 use automerge::{ChangeHash, ChangeMetadata, ReadDoc};
-use serde_json::{Map, Value};
 
+use self::edit::Precedence;
 use super::actor::{ActorKind, NUMBER_BITS};
 use super::bytes::{Changes, SeenHeads};
 use super::choose::Detail;
-use super::marks::{self, ChangeMark};
+use super::marks::ChangeMark;
 use super::merge::ChangeSource;
-use super::reliance::Deciders;
 use super::renew::with_record;
 use super::replay::annotation::Annotation;
-use super::replay::three_way::{into_fields, set};
-use super::walk::milliseconds;
-use super::{JsonDocument, JsonEngine, OpenQuestion, chunk, merged_by_character, splices_between, within};
-use crate::document::{self, View};
+use super::replay::three_way::into_fields;
+use super::{JsonDocument, OpenQuestion, chunk, within};
+use crate::document::View;
 use crate::engine::lineage::{Copies, EpochContent, EpochId, Lineage, OldEpoch, SharedDocument, Stream, StreamEnd};
-use crate::engine::rebase::{LateWrite, Mode, Present, Rebased, rebase};
 use crate::engine::reissue::{ChangeName, Duplicate, NamedWriter, Presence, REMOVED_ONCE};
-use crate::engine::{Author, Basis, Delta, Error, MergeDocument, Renewed, Version, Write, WriteContext};
-use crate::ids::{Epoch, Origin, Writer};
+use crate::engine::{Delta, Error, MergeDocument, Renewed, Version, WriteContext};
+use crate::ids::Epoch;
 use crate::limits::LATE_BYTES_MAX;
 use crate::policy::Chooser;
 
@@ -36,8 +35,6 @@ const COPY_NUMBER: u64 = (1 << NUMBER_BITS) - 2;
 
 /// Edits of a deleted document must not mix with a new one, or bring back content that has left the disks.
 const GONE: &str = "one of the clusters has deleted the document meanwhile";
-
-type Fields = Map<String, Value>;
 
 /// Identifies a change and its copies in all epochs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,31 +86,6 @@ impl OriginalId {
 #[must_use]
 pub fn is_other_copy(error: &Error) -> bool {
     matches!(error, Error::SequenceReused { actor, .. } if hex::decode(actor).is_ok_and(|it| OriginalId::in_actor(&it).is_some()))
-}
-
-/// The effect of some changes on the view, to be written to another version.
-struct Edit {
-    before: Fields,
-    /// `None` for a delete.
-    after: Option<Fields>,
-    author: Author,
-    time_ms: i64,
-    /// Whether texts merge by character.
-    is_typed: bool,
-    undeletes: bool,
-    /// The questions that the changes have answered.
-    answered: Vec<OpenQuestion>,
-    /// The questions that they have added.
-    questions: Vec<OpenQuestion>,
-    deciders: Deciders,
-}
-
-/// Which value wins if both an [`Edit`] and others have written a field, and no resolver decides.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Precedence {
-    /// The later one. An epoch of an earlier release has no times, and then the edit wins, as it does in the copies of that release.
-    ByTime,
-    Edit,
 }
 
 /// How an old epoch relates to a newer one.
@@ -315,20 +287,6 @@ fn with_changes(mut content: EpochContent, changes: &[ChangeMetadata<'_>], id: E
     content
 }
 
-impl Edit {
-    /// An answer has seen all candidates, and the new epoch may show another one of them than the old one did.
-    fn seen_beside(&self, present: &Fields) -> Fields {
-        let mut seen = Value::Object(self.before.clone());
-        for OpenQuestion { conflict, .. } in self.answered.iter().filter(|it| !it.conflict.path.is_empty()) {
-            let shown = Value::Object(present.clone()).pointer_mut(&conflict.path).map(Value::take);
-            if conflict.candidates.iter().any(|candidate| candidate.value == *shown.as_ref().unwrap_or(&Value::Null)) {
-                set(&mut seen, &document::steps(&conflict.path), shown);
-            }
-        }
-        into_fields(seen).expect("only fields were set")
-    }
-}
-
 /// Finds the versions on which copies are made.
 struct Copier {
     start: SeenHeads,
@@ -492,108 +450,5 @@ impl JsonDocument {
         let mut corrections = self.corrections.clone();
         corrections.retain(|hash, _| !later.contains(hash));
         Ok(Self::new(self.settings.clone(), Arc::new(document), false, corrections, 0))
-    }
-
-    /// The difference between the views at two versions, as an edit by the writer of `change`. `None` if there is none.
-    fn edit(
-        &self,
-        from: &[ChangeHash],
-        to: &[ChangeHash],
-        (change, id): (&ChangeMetadata<'_>, OriginalId),
-        chooser: Chooser<'_>,
-    ) -> Result<Option<Edit>, Error> {
-        let undeletes = from == change.deps && to == [change.hash] && self.is_undelete(&change.hash);
-        let from = if undeletes { to } else { from };
-        let view = |heads: &[ChangeHash], chooser| self.view_at(&version_of(heads.to_vec()), chooser).map(|it| it.view);
-        let (before, after) = (view(from, chooser)?, view(to, chooser)?);
-        let answered = self.closed_between(from, to, chooser)?;
-        let (questions, deciders) = (self.closed_between(to, from, chooser)?, self.deciders_of(change.hash, chooser));
-        // A write on a decision that was rolled back can seem to have no effect. A rollback must still find it.
-        let is_recorded = !answered.is_empty() || !questions.is_empty() || !deciders.is_empty();
-        let is_delete = || self.document.get_change_by_hash(&change.hash).is_some_and(|it| Annotation::is_delete(&it));
-        let has_effect = before != after || is_recorded || undeletes;
-        if !has_effect || (after.is_none() && !is_delete()) {
-            return Ok(None);
-        }
-        // A resolver may have deleted the document. A new one replaces that content.
-        let before = if before.is_some() { before } else { view(from, Chooser::Lww)? };
-        let kind = ActorKind::of(&change.actor);
-        let writer = match change.message.as_deref().filter(|_| kind.is_replica()) {
-            Some(message) => Writer::new(marks::author(message)),
-            None => Writer::new(change.actor.to_hex_string()),
-        };
-        Ok(Some(Edit {
-            before: before.map_or_else(|| Ok(self.settings.template.clone()), |view| view.object())?,
-            after: after.map(|view| view.object()).transpose()?,
-            author: Author {
-                origin: writer.unwrap_or_else(|_| Origin::core().into()),
-                incarnation: 0,
-                actor: id.actor(),
-            },
-            time_ms: self.corrections.get(&change.hash).copied().unwrap_or_else(|| milliseconds(change.timestamp)),
-            is_typed: matches!(kind, ActorKind::Splice | ActorKind::Client),
-            undeletes,
-            answered,
-            questions,
-            deciders,
-        }))
-    }
-
-    /// Writes an edit to the present version. It leaves a change even if it has no effect, as the proof that it has arrived.
-    fn rewrite(&mut self, edit: &Edit, precedence: Precedence, chooser: Chooser<'_>) -> Result<Changes, Error> {
-        let viewed = self.view(chooser)?;
-        let (author, number) = (&edit.author, Some(COPY_NUMBER + 1));
-        let context = WriteContext { author, time_ms: edit.time_ms, number, base: None, seen: None };
-        if edit.undeletes && viewed.view.is_none() {
-            return self.undelete_copy(&context, chooser);
-        }
-        let present = viewed.view.map(|it| it.object()).transpose()?;
-        let basis = Basis::new(chooser, viewed.fallback.is_none());
-        let mut rebased = self.restated(edit, present.as_ref(), precedence, chooser)?;
-        rebased.late.deciders.join(&edit.deciders, edit.time_ms);
-        rebased.late.questions.extend(edit.questions.iter().cloned());
-        let answers = Vec::from_iter(edit.answered.iter().map(|it| it.conflict.path.clone()));
-        let basis = Basis { answers: &answers, is_needed: edit.undeletes, ..basis };
-        let context = WriteContext { seen: present.as_ref(), ..context };
-        let before = self.version();
-        let written = match self.apply_rebased(&rebased, &context, basis, 0)? {
-            Some(written) => written,
-            None => self.change(None, ChangeMark::None, &context, |_| Ok(())).and_then(|_| self.delta(&before))?,
-        };
-        self.view(chooser).and_then(|_| Changes::decode(&written))
-    }
-
-    /// The write that an edit means for the `present` content.
-    fn restated(
-        &self,
-        edit: &Edit,
-        present: Option<&Fields>,
-        precedence: Precedence,
-        chooser: Chooser<'_>,
-    ) -> Result<Rebased, Error> {
-        let Edit { before, after, .. } = edit;
-        let text = Vec::from_iter(self.settings.text.iter().cloned());
-        let typed_on = |fields: &Fields| merged_by_character([before, after.as_ref()?], fields.clone(), &text);
-        let write = after.clone().map_or(Write::Delete, Write::Put);
-        let Some(present) = present else { return Ok(write.into()) };
-        if edit.is_typed
-            && typed_on(before) == *after
-            && let Some(splices) = typed_on(present).and_then(|typed| splices_between(present, &typed, &text))
-        {
-            return Ok(Write::Operation(splices).into());
-        }
-        let seen = &edit.seen_beside(present);
-        let late = LateWrite { write: &write, seen, writer: &edit.author.origin, time_ms: edit.time_ms };
-        let is_contested = present != seen || self.has_listed_losers();
-        let present = Present {
-            content: Some(present),
-            deleted: None,
-            history: Some(self)
-                .filter(|_| precedence == Precedence::ByTime && is_contested && self.has_recorded_times()),
-            engine: &JsonEngine { empty: self.unwritten()? },
-            chooser,
-            text: &text,
-        };
-        Ok(rebase(&late, &present, Mode::Automatic)?.expect("a PUT or a delete of a document has an effect"))
     }
 }

@@ -236,3 +236,15 @@ fn splices_that_two_edges_rebase_at_once_add_no_line() {
     let report = play.outcome().order["report"].take();
     assert!(report == "pump pipe " || report == "pipe pump ", "{report}");
 }
+
+#[test]
+fn a_refused_splice_can_be_applied_after_its_document_was_created_again() {
+    let mut play = Play::new(Setup::of("lww"));
+    let splice = json!({ "splice": [{ "path": "/report", "at": 0, "insert": "zero " }] });
+    play.edge.write(&at(), write_of(&splice)).unwrap();
+    play.world.core.write(&at(), Write::Delete).unwrap();
+    play.world.core.write(&at(), write_of(&json!({ "report": "one\ntwo\n" }))).unwrap();
+    play.pull();
+    let (outcome, waits) = play.take(Route::Apply);
+    assert_eq!((&outcome.order["report"], waits), (&json!("zero one\ntwo\n"), false));
+}

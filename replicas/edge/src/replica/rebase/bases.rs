@@ -91,14 +91,14 @@ impl Replica {
             let is_due =
                 is_due(entry, loss) && (brought_back.is_none() || is_due(entry, Loss::Epoch(brought_back.as_ref())));
             let delta = entry.change()?.delta;
+            let seen = |document: &dyn MergeDocument| {
+                let base = document.built_on(&delta, &BTreeMap::new())?;
+                let at_base = |chooser: Chooser<'_>| document.view_at(&base, chooser).map(Into::into);
+                self.outcome_of(collection, key, &at_base).ok()?.viewed.view
+            };
             let before = match (&entry.operation, loss) {
                 _ if !is_due => None,
-                (Operation::Patch { .. }, Loss::Refusal) => {
-                    document.built_on(&delta, &BTreeMap::new()).and_then(|base| {
-                        let at_base = |chooser: Chooser<'_>| document.view_at(&base, chooser).map(Into::into);
-                        self.outcome_of(collection, key, &at_base).ok()?.viewed.view
-                    })
-                }
+                (Operation::Patch { .. }, Loss::Refusal) => seen(document.as_ref()),
                 _ => view(document.as_ref()),
             };
             // The document may have the edit already, if a restored core has lost it. Then it cannot be told from the
@@ -125,6 +125,12 @@ impl Replica {
                     {
                         entry.operation = operation;
                         entry.seen = Some(before);
+                    } else if let Loss::Refusal = loss {
+                        // A splice leaves no trace in a document that has replaced its own.
+                        entry.seen = seen(document.as_ref()).filter(|seen| {
+                            seen.bytes().len() <= WHOLE_BASE_BYTES_MAX
+                                && splices_of(&entry.operation, collection, seen, || None).is_some()
+                        });
                     }
                 }
                 _ => {}

@@ -128,3 +128,12 @@ fn a_further_write_keeps_the_item_that_a_removal_has_spared() {
     let own = [(CountLine(2), Form::Patch, 0), (ClearLines, Form::Put, 0), (Set(0), Form::Put, 0)];
     check(Setup::of("json"), Detour::Restore { has_epoch: true }, &own, &[Set(0), CountLine(2)]);
 }
+
+#[test]
+fn a_linked_delete_spares_an_edit_that_has_left_no_trace() {
+    for has_plugins in [false, true] {
+        let setup = Setup { life: Life::DeletedAtEdge, has_plugins, ..Setup::of(STOCK) };
+        check(setup, Detour::Link { after: 1 }, &[(Set(0), Form::Put, 1)], &[Set(0)]);
+        check(setup, Detour::Link { after: 1 }, &[(ClearLines, Form::Put, 0)], &[RemoveLine(0)]);
+    }
+}

@@ -46,6 +46,15 @@ pub(super) enum Precedence {
 }
 
 impl Edit {
+    /// Whether this is a delete, and the document has the content that its writer saw.
+    pub(super) fn deletes_all_of(&self, document: &JsonDocument, chooser: Chooser<'_>) -> Result<bool, Error> {
+        if self.after.is_some() {
+            return Ok(false);
+        }
+        let present = document.view(chooser)?.view.map(|view| view.object()).transpose()?;
+        Ok(present.as_ref() == Some(&self.before))
+    }
+
     /// An answer has seen all candidates, and the new epoch may show another one of them than the old one did.
     fn seen_beside(&self, present: &Fields) -> Fields {
         let mut seen = Value::Object(self.before.clone());

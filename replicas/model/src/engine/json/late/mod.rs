@@ -98,11 +98,18 @@ struct Relation<'a> {
     late: BTreeMap<ChangeHash, OriginalId>,
     /// The changes that belong to the document of the newer epoch, and not to another one with the same key.
     continued: BTreeSet<ChangeHash>,
-    /// Whether the old document has all changes with which the newer epoch began.
-    has_seen_start: bool,
+    /// The changes with which the newer epoch began, if it directly follows the old one.
+    start: Option<EpochContent>,
 }
 
 impl Relation<'_> {
+    /// Whether the old document at these heads has all changes with which the newer epoch began.
+    fn has_seen_start(&self, heads: &[ChangeHash]) -> bool {
+        let later: BTreeSet<_> = self.old.document.get_changes_meta(heads).iter().map(|change| change.hash).collect();
+        let past = Vec::from_iter(self.changes.iter().filter(|change| !later.contains(&change.hash)).cloned());
+        self.start.as_ref().is_some_and(|start| start.is_in(&with_changes(EpochContent::default(), &past, self.id)))
+    }
+
     fn without_copy(&self, copies: &BTreeMap<OriginalId, ChangeHash>) -> Vec<ChangeHash> {
         self.late.iter().filter(|(_, original)| !copies.contains_key(original)).map(|(hash, _)| *hash).collect()
     }
@@ -152,7 +159,7 @@ impl SharedDocument for JsonDocument {
         let known = self.copies();
         let mut missing = relation.without_copy(&known);
         within("the late changes of a document", missing.len(), most)?;
-        let Relation { old, changes, late, continued, has_seen_start, .. } = relation;
+        let Relation { old, changes, late, continued, .. } = &relation;
         missing.retain(|hash| !continued.contains(hash));
         let mut refusal = (old.exists() && old.shows_any(&missing)).then(|| GONE.to_owned());
 
@@ -160,7 +167,7 @@ impl SharedDocument for JsonDocument {
         let copies_deletes = matches!(chooser, Chooser::Document(..)) && self.has_recorded_times();
         let mut copier = Copier { start: self.at(lineage.start())?, tips: BTreeMap::new(), fork: None };
         let mut made = Changes::default();
-        for change in &changes {
+        for change in changes {
             let from = if old.creates(change) { &[][..] } else { &change.deps };
             let mut tips = copier.tips_of(&change.deps);
             match late.get(&change.hash).copied() {
@@ -171,6 +178,11 @@ impl SharedDocument for JsonDocument {
                         && (edit.after.is_some() || copies_deletes) =>
                 {
                     let mut fork = copier.fork(self, &tips)?;
+                    // A merge by content would not notice the edits that this delete has missed.
+                    if edit.deletes_all_of(&fork, chooser)? && !relation.has_seen_start(&change.deps) {
+                        copier.tips.insert(change.hash, tips);
+                        continue;
+                    }
                     match fork.rewrite(&edit, Precedence::ByTime, chooser) {
                         Ok(copy) => {
                             made.add(self.take(copy, ChangeSource::Trusted)?);
@@ -186,13 +198,14 @@ impl SharedDocument for JsonDocument {
             }
             copier.tips.insert(change.hash, tips);
         }
+        let heads = old.document.get_heads();
         let is_deleted = old.view(chooser)?.view.is_none();
         let is_copied_creation = |change: &ChangeMetadata<'_>| {
             old.creates(change) && late.contains_key(&change.hash) && continued.contains(&change.hash)
         };
         // A delete that has not seen all edits is overruled.
-        if is_deleted && has_seen_start {
-            let mut fork = copier.fork(self, &copier.tips_of(&old.document.get_heads()))?;
+        if is_deleted && relation.has_seen_start(&heads) {
+            let mut fork = copier.fork(self, &copier.tips_of(&heads))?;
             // The resolver asks about the edits that a delete has not seen. This delete would drop them and the question.
             if old.questions(None, chooser)?.is_empty() && fork.view(chooser)?.view.is_some() {
                 made.add(self.take(fork.delete().unwrap_or_default(), ChangeSource::Trusted)?);
@@ -411,9 +424,8 @@ impl JsonDocument {
         let late = BTreeMap::from_iter(originals.filter(|(_, original)| !original.is_in(&inherited)));
         let continued =
             old.continued_changes(&late.keys().copied().collect(), |began_ms| !is_purged && began_ms == recreated_ms);
-        let seen = with_changes(EpochContent::default(), &changes, id);
-        let has_seen_start = ended.last().is_some_and(|last| last.id == id && last.content.is_in(&seen));
-        Ok(Some(Relation { old, id, changes, late, continued, has_seen_start }))
+        let start = ended.last().filter(|last| last.id == id).map(|last| last.content.clone());
+        Ok(Some(Relation { old, id, changes, late, continued, start }))
     }
 
     /// Whether one of the `later` changes removes a value that one of the `earlier` ones has written.

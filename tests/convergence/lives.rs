@@ -222,8 +222,8 @@ impl Company {
         for _ in 0..3 {
             [Link(0, 1), Link(0, 2), Link(1, 0), Link(2, 0)].into_iter().for_each(|event| self.play(event));
         }
-        for city in 1..CITIES.len() {
-            assert_eq!(self.view(city), self.view(HOME), "{}", CITIES[city]);
+        for (city, name) in CITIES.iter().enumerate() {
+            assert_eq!(self.view(city), self.view(HOME), "{name}");
         }
         let accounted = &self.kept() | &self.deleted;
         let lost = Vec::from_iter(self.written.keys().filter(|name| !accounted.contains(*name)));

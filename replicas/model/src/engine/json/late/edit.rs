@@ -80,9 +80,11 @@ impl JsonDocument {
         let undeletes = from == change.deps && to == [change.hash] && self.is_undelete(&change.hash);
         let from = if undeletes { to } else { from };
         let view = |heads: &[ChangeHash], chooser| self.view_at(&version_of(heads.to_vec()), chooser).map(|it| it.view);
-        let (before, after) = (view(from, chooser)?, view(to, chooser)?);
+        let before = view(from, chooser)?;
+        let after = view(to, chooser)?;
         let answered = self.closed_between(from, to, chooser)?;
-        let (questions, deciders) = (self.closed_between(to, from, chooser)?, self.deciders_of(change.hash, chooser));
+        let questions = self.closed_between(to, from, chooser)?;
+        let deciders = self.deciders_of(change.hash, chooser);
         // A write on a decision that was rolled back can seem to have no effect. A rollback must still find it.
         let is_recorded = !answered.is_empty() || !questions.is_empty() || !deciders.is_empty();
         let is_delete = || self.document.get_change_by_hash(&change.hash).is_some_and(|it| Annotation::is_delete(&it));
@@ -122,8 +124,8 @@ impl JsonDocument {
         chooser: Chooser<'_>,
     ) -> Result<Changes, Error> {
         let viewed = self.view(chooser)?;
-        let (author, number) = (&edit.author, Some(COPY_NUMBER + 1));
-        let context = WriteContext { author, time_ms: edit.time_ms, number, base: None, seen: None };
+        let number = Some(COPY_NUMBER + 1);
+        let context = WriteContext { author: &edit.author, time_ms: edit.time_ms, number, base: None, seen: None };
         if edit.undeletes && viewed.view.is_none() {
             return self.undelete_copy(&context, chooser);
         }

@@ -375,7 +375,7 @@ impl JsonDocument {
     /// The documents with late edits that have no copy here, and that readers of the `old` epoch saw only as candidates of a conflict.
     ///
     /// # Errors
-    /// The same as [`MergeDocument::view`].
+    /// [`Error`] when a view of either document cannot be computed.
     #[doc(hidden)]
     pub fn unmerged_candidates(
         &self,

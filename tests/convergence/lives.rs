@@ -242,6 +242,8 @@ fn check(policy: &str, events: &[Event]) -> Company {
 }
 
 proptest! {
+    #![proptest_config(crate::detours::config())]
+
     #[test]
     fn no_edit_of_a_former_document_is_lost_or_mixed_in_under_lww(events in events()) {
         check(LWW, &events);

@@ -286,7 +286,8 @@ impl Case {
     }
 }
 
-fn config() -> ProptestConfig {
+/// A fixed seed, unless the environment asks for a search.
+pub(super) fn config() -> ProptestConfig {
     let config = ProptestConfig::default();
     let is_chosen = |name: &str| std::env::var_os(name).is_some();
     ProptestConfig {

@@ -126,7 +126,7 @@ impl Replica {
                         entry.operation = operation;
                         entry.seen = Some(before);
                     } else if let Loss::Refusal = loss {
-                        // A splice leaves no trace in a document that has replaced its own.
+                        // If the document was deleted and created again, the view does not show the splice.
                         entry.seen = seen(document.as_ref()).filter(|seen| {
                             seen.bytes().len() <= WHOLE_BASE_BYTES_MAX
                                 && splices_of(&entry.operation, collection, seen, || None).is_some()

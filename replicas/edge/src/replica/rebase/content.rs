@@ -203,7 +203,7 @@ impl PresentVersion<'_> {
     /// Whether a write may lose against later values. Otherwise it counts as the latest one, so that the core sees all its values.
     ///
     /// A legacy core takes no list of losers, so a value that lost would vanish. And no core checks such a value against the write rule or
-    /// the schema. So this fails with the rule's refusal, because a resolver may drop even the latest value.
+    /// the schema. If the rule refuses the write, this returns the refusal, because a resolver may drop even the latest value.
     fn may_lose(&self, late: &LateWrite<'_>) -> Answer<bool> {
         if self.has_legacy_core || (self.rule.is_none() && self.schema.is_none()) {
             return Ok(!self.has_legacy_core);

@@ -206,7 +206,7 @@ impl SharedDocument for JsonDocument {
         // A delete that has not seen all edits is overruled.
         if is_deleted && relation.has_seen_start(&heads) {
             let mut fork = copier.fork(self, &copier.tips_of(&heads))?;
-            // The resolver asks about the edits that a delete has not seen. This delete would drop them and the question.
+            // An open question keeps the edits that no delete has seen. A further delete would drop these edits.
             if old.questions(None, chooser)?.is_empty() && fork.view(chooser)?.view.is_some() {
                 made.add(self.take(fork.delete().unwrap_or_default(), ChangeSource::Trusted)?);
             }

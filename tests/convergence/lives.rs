@@ -121,6 +121,9 @@ struct Company {
     known: [Names; 3],
     /// The fields that a delete has seen.
     deleted: Names,
+    /// Whether one delete has seen all fields.
+    ends_deleted: bool,
+    has_undone: bool,
 }
 
 impl Company {
@@ -150,6 +153,8 @@ impl Company {
             created_after: BTreeMap::new(),
             known: Default::default(),
             deleted: Names::new(),
+            ends_deleted: false,
+            has_undone: false,
         };
         [Edit(HOME), Link(1, HOME), Link(2, HOME)].into_iter().for_each(|event| company.play(event));
         company
@@ -177,12 +182,17 @@ impl Company {
                 self.cores[city].write(&order(), Write::Patch(json!({ &name: true }))).unwrap();
                 self.known[city].insert(name.clone());
                 self.written.insert(name, creations);
+                self.ends_deleted = false;
             }
             Delete(city) if !self.view(city).is_null() => {
                 self.cores[city].write(&order(), Write::Delete).unwrap();
                 self.deleted.extend(self.known[city].iter().cloned());
+                self.ends_deleted |= self.known[city].len() == self.written.len();
             }
-            UndoneDelete(city) if !self.view(city).is_null() => self.cores[city].delete_and_undelete(&order()).unwrap(),
+            UndoneDelete(city) if !self.view(city).is_null() => {
+                self.cores[city].delete_and_undelete(&order()).unwrap();
+                self.has_undone = true;
+            }
             Link(to, from) => {
                 let [own, other] = self.cores.get_disjoint_mut([to, from]).unwrap();
                 if let Some(MergeOutcome::Forked(_)) = own.merge_from(other, &order()) {
@@ -231,6 +241,8 @@ impl Company {
         let has_conflict = !self.cores[HOME].conflict_report(&order()).conflicts.is_empty();
         let waits = has_conflict || self.cores.iter().any(|core| !core.listed().is_empty());
         assert!(!(waits && self.deleted.is_empty()), "something waits for a person, although no delete stands");
+        let is_overruled = self.ends_deleted && !self.view(HOME).is_null();
+        assert!(!is_overruled || self.has_undone || waits, "a delete that has seen all edits is lost");
     }
 }
 
@@ -293,6 +305,25 @@ fn a_question_keeps_its_edits_when_an_epoch_joins_it_with_another() {
 #[test]
 fn an_undelete_keeps_the_former_documents_of_an_earlier_epoch() {
     check(ASKING, &[Delete(2), Edit(2), Edit(0), Link(0, 2), Epoch, Link(2, 0), UndoneDelete(2)]);
+    let carried = [Delete(0), Edit(0), Edit(1), Link(0, 1), Epoch];
+    for undone in [&[UndoneDelete(0)][..], &[Edit(0), UndoneDelete(0)], &[Edit(0), UndoneDelete(0), UndoneDelete(0)]] {
+        let conflicts = check(LWW, &[&carried[..], undone].concat()).cores[HOME].conflict_report(&order()).conflicts;
+        assert_eq!(Vec::from_iter(conflicts.iter().map(|open| open.candidates.len())), [2], "{undone:?}");
+    }
+}
+
+#[test]
+fn a_late_delete_that_has_seen_all_edits_stands_after_several_epochs() {
+    for policy in [LWW, ASKING] {
+        for events in [&[Epoch, Epoch, Delete(1)][..], &[Edit(1), Epoch, Link(0, 1), Epoch, Delete(1)]] {
+            assert_eq!(check(policy, events).view(HOME), Value::Null, "{policy} {events:?}");
+        }
+    }
+}
+
+#[test]
+fn an_undone_delete_does_not_return_by_another_route() {
+    check(ASKING, &[UndoneDelete(2), Edit(0), Epoch, Link(1, 0), Link(1, 2), Epoch, Epoch]);
 }
 
 #[test]

@@ -114,7 +114,7 @@ pub(super) fn renew_if_overgrown(context: &Context, collection: &Collection, wor
         let Some((next, created)) = document.renewed(&circumstances, chooser)? else { return Ok(None) };
         let viewed = next.assess(chooser)?;
         let content =
-            document.as_shared().filter(|_| is_shared).map(|it| it.content(working.lineage.id())).transpose()?;
+            document.as_shared().filter(|_| is_shared).map(|it| it.final_content(&working.lineage)).transpose()?;
         let lineage =
             content.map(|content| working.lineage.next(working.epoch, content, next.version())).transpose()?;
         Ok::<_, Error>(Some(((next, created), lineage, viewed)))
@@ -143,7 +143,7 @@ pub fn renew_shared(
     mut working: WorkingDocument,
 ) -> Result<Option<DocumentEffect>, Problem> {
     let Some(document) = working.merge.as_deref_mut().and_then(MergeDocument::as_shared) else { return Ok(None) };
-    let content = document.content(working.lineage.id())?;
+    let content = document.final_content(&working.lineage)?;
     working.end_epoch(context, collection, content)?;
     Ok(working.effect())
 }

@@ -11,7 +11,7 @@
 //! If only the home rebased, a busy cluster would never reach the new epoch. If only the writer's cluster did, its loss would lose the
 //! change, and its restore would repeat it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -46,6 +46,9 @@ pub struct EpochContent {
     pub(super) streams: BTreeMap<Stream, StreamEnd>,
     /// A hash of the deletes in the state engine. In the json engine, it is set only if the document is deleted.
     pub(super) deletes: Option<u64>,
+    /// The streams that only repeat the content with which the epoch began. Earlier releases record none.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) repeating: BTreeSet<Stream>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,6 +93,15 @@ pub trait SharedDocument {
     /// # Errors
     /// [`Error`] when the document is damaged. The epoch must then not end.
     fn content(&self, id: EpochId) -> Result<EpochContent, Error>;
+
+    /// Like [`Self::content`], for the [next lineage](Lineage::next). It may also tell the writes from the start of the epoch.
+    ///
+    /// # Errors
+    /// The same as [`Self::content`].
+    #[doc(hidden)]
+    fn final_content(&self, lineage: &Lineage) -> Result<EpochContent, Error> {
+        self.content(lineage.id())
+    }
 
     /// Whether each version of an earlier epoch is known to be contained. The json engine knows only the copies, and each
     /// writer's last change in an epoch.
@@ -174,6 +186,24 @@ impl EpochContent {
 
     pub(super) fn is_in(&self, other: &Self) -> bool {
         self.streams.iter().all(|(stream, end)| other.has(*stream, end.0))
+    }
+
+    /// Records that only these streams have changes after the start of the epoch.
+    pub(super) fn with_writes(mut self, writes: &Self) -> Self {
+        self.repeating = self.streams.keys().filter(|stream| !writes.streams.contains_key(stream)).copied().collect();
+        self
+    }
+
+    /// The writes of the `ended` epochs that the `known` ones lack.
+    pub(super) fn written(ended: &[EndedEpoch], known: &[EndedEpoch]) -> Self {
+        let known = Self::default().with(known);
+        let mut written = Self::default();
+        for Self { streams, repeating, .. } in ended.iter().map(|epoch| &epoch.content) {
+            let writes =
+                streams.iter().filter(|(stream, end)| !repeating.contains(stream) && !known.has(**stream, end.0));
+            writes.for_each(|(stream, end)| written.add(*stream, *end));
+        }
+        written
     }
 
     /// These changes, and those of the `ended` epochs.

@@ -6,6 +6,7 @@ use skerry_host::evaluate::refused::{Applied, deleted_content, restate};
 use skerry_host::evaluate::removal::cut_off_past;
 use skerry_host::evaluate::undelete::undelete;
 use skerry_host::evaluate::{Context, WorkingDocument, renew_shared};
+use skerry_host::shard::catalog::Collection;
 use skerry_host::shard::record::{DocumentEffect, Documents, Effect};
 use skerry_model::engine::Write;
 use skerry_model::problem::Problem;
@@ -37,11 +38,7 @@ impl Core {
     /// # Errors
     /// Why it cannot have one.
     pub fn begin_epoch(&mut self, at: &Address) -> Result<(), Problem> {
-        let context = self.context();
-        let collection = context.catalog.collection(&at.collection).expect("the collection exists");
-        let (working, _) = WorkingDocument::load(&*self.shards[0].rows, &context, collection, &at.key, None)?;
-        self.log(&context, cut_off_past(&context, collection, working)?);
-        Ok(())
+        self.renew(at, cut_off_past)
     }
 
     /// Gives a shared document a new epoch, even if it is deleted.
@@ -49,10 +46,18 @@ impl Core {
     /// # Errors
     /// Why it cannot have one.
     pub fn begin_shared_epoch(&mut self, at: &Address) -> Result<(), Problem> {
+        self.renew(at, renew_shared)
+    }
+
+    fn renew(
+        &mut self,
+        at: &Address,
+        evaluate: fn(&Context, &Collection, WorkingDocument) -> Result<Option<DocumentEffect>, Problem>,
+    ) -> Result<(), Problem> {
         let context = self.context();
         let collection = context.catalog.collection(&at.collection).expect("the collection exists");
         let (working, _) = WorkingDocument::load(&*self.shards[0].rows, &context, collection, &at.key, None)?;
-        self.log(&context, renew_shared(&context, collection, working)?);
+        self.log(&context, evaluate(&context, collection, working)?);
         Ok(())
     }
 

@@ -231,10 +231,9 @@ impl JsonDocument {
         if first.is_none() || !(contested.is_empty() || self.copy_conflicts(merger, &contested, context)?) {
             return Ok(false);
         }
-        let lives: Vec<_> = merger.former_lives()?.into_iter().map(|life| (None, Loser::whole(life))).collect();
+        let lives = merger.former_lives()?;
         if lines.len() + losers.len() + lives.len() > 0 {
-            let provenance = Provenance { losers: lives, ..Provenance::default() };
-            self.commit_repair(Extras { provenance, ..Extras::default() }, &losers, None, context)?;
+            self.commit_former_lives(lives, &losers, context)?;
         }
         Ok(true)
     }

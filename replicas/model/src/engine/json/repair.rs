@@ -298,6 +298,18 @@ impl JsonDocument {
         self.commit_repair(Extras { annotation: Some(annotation), ..Extras::default() }, &[], None, context)
     }
 
+    /// Lists former documents with this key as candidates of a conflict, in one repair with the `writes`.
+    pub(super) fn commit_former_lives(
+        &mut self,
+        lives: Vec<Candidate>,
+        writes: &[PathWrite],
+        context: &WriteContext<'_>,
+    ) -> Result<Changes, Error> {
+        let losers = lives.into_iter().map(|life| (None, Loser::whole(life))).collect();
+        let provenance = Provenance { losers, ..Provenance::default() };
+        self.commit_repair(Extras { provenance, ..Extras::default() }, writes, None, context)
+    }
+
     /// A repair has the time 0: legacy replicas take it for a write, and it must lose against real ones.
     pub(super) fn commit_repair(
         &mut self,

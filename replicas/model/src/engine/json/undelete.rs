@@ -11,7 +11,7 @@ use super::choose::Detail;
 use super::graph::clock::Past;
 use super::graph::{Graph, overlap};
 use super::late::version_of;
-use super::provenance::{Loser, Provenance};
+use super::provenance::Provenance;
 use super::replay::annotate::{Edit, Extras};
 use super::replay::annotation::{Annotation, WriteKind};
 use super::write::Task;
@@ -74,10 +74,8 @@ impl JsonDocument {
             changes.add(next.commit_undelete(None, Some(&graph.hashes(&graph.latest(edits))), context)?);
         }
         let carried = self.ended_carried_lives(&graph, &past);
-        let losers = Vec::from_iter(carried.into_iter().map(|life| (None, Loser::whole(life))));
-        if !losers.is_empty() {
-            let provenance = Provenance { losers, ..Provenance::default() };
-            changes.add(next.commit_repair(Extras { provenance, ..Extras::default() }, &[], None, context)?);
+        if !carried.is_empty() {
+            changes.add(next.commit_former_lives(carried, &[], context)?);
         }
         next.count_deletes(deleted.into_iter().collect());
         *self = next;
@@ -86,10 +84,18 @@ impl JsonDocument {
 
     /// The former lives from earlier epochs that the deletes after the `written` changes have ended.
     fn ended_carried_lives(&self, graph: &Graph, written: &Past) -> Vec<Candidate> {
-        let is_last_delete = |change: &usize| graph.changes[*change].deletes() && !graph.is_in(*change, written);
-        let deletes = (0..graph.changes.len()).filter(is_last_delete);
-        let seen = graph.hashes(&Vec::from_iter(deletes.flat_map(|delete| graph.changes[delete].parents.clone())));
-        self.merger(Some(&seen), graph, Chooser::Lww.into()).carried_lives().cloned().collect()
+        let changes = || 0..graph.changes.len();
+        let deletes = Vec::from_iter(changes().filter(|it| graph.changes[*it].deletes() && !graph.is_in(*it, written)));
+        let is_earlier = |change: &usize| deletes.iter().all(|delete| change != delete && !graph.saw(*change, *delete));
+        let before = graph.hashes(&graph.latest(changes().filter(is_earlier)));
+        // A delete without a change of its own ends the past of the edits that it has seen.
+        let ended = graph.ended(&graph.past(changes()), &graph.latest(graph.edits(written)));
+        let merger = self.merger(Some(&before), graph, Chooser::Lww.into());
+        merger
+            .listed_lives()
+            .filter(|(listing, _)| graph.is_in(*listing, &ended))
+            .map(|(_, life)| life.clone())
+            .collect()
     }
 
     /// The last version before the deletes, with its view. `None` if the document is not deleted, or has no content left.

@@ -40,7 +40,7 @@ pub(super) fn content(held: &CausalState, id: EpochId, is_counter: bool) -> Resu
     // The sums count from the last reset.
     let [covered, behind] = [&held.covered, &held.behind].map(|it| it.only(it.replicas()).version().0);
     let deletes = (!covered.is_empty()).then(|| u64::from_be_bytes(hash(&[&covered, &behind])));
-    Ok(EpochContent { streams: held.seen.replicas().filter_map(end).collect(), deletes })
+    Ok(EpochContent { streams: held.seen.replicas().filter_map(end).collect(), deletes, ..EpochContent::default() })
 }
 
 fn held_by(document: &dyn MergeDocument) -> Result<CausalState, Error> {

@@ -3,7 +3,9 @@
 //! Each copy has an actor of its own, which names the original. It is made on a fork that has only the start of the epoch and
 //! the copies of the original's past, because the bytes of a change depend on all changes beside it.
 
+mod copier;
 mod edit;
+mod relation;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +13,9 @@ use std::sync::Arc;
 use automerge::legacy::{OpId, OpType};
 use automerge::{ChangeHash, ChangeMetadata, ReadDoc};
 
+use self::copier::Copier;
 use self::edit::Precedence;
+use self::relation::Relation;
 use super::actor::{ActorKind, NUMBER_BITS};
 use super::bytes::{Changes, SeenHeads};
 use super::choose::Detail;
@@ -20,13 +24,12 @@ use super::merge::ChangeSource;
 use super::renew::with_record;
 use super::replay::annotation::Annotation;
 use super::replay::three_way::into_fields;
-use super::{JsonDocument, OpenQuestion, chunk, within};
+use super::{JsonDocument, OpenQuestion, chunk};
 use crate::document::View;
 use crate::engine::lineage::{Copies, EpochContent, EpochId, Lineage, OldEpoch, SharedDocument, Stream, StreamEnd};
 use crate::engine::reissue::{ChangeName, Duplicate, NamedWriter, Presence, REMOVED_ONCE};
 use crate::engine::{Delta, Error, MergeDocument, Renewed, Version, WriteContext};
 use crate::ids::Epoch;
-use crate::limits::LATE_BYTES_MAX;
 use crate::policy::Chooser;
 
 /// The actor of a copy begins with this byte, and ends with [`COPY_NUMBER`].
@@ -88,33 +91,6 @@ pub fn is_other_copy(error: &Error) -> bool {
     matches!(error, Error::SequenceReused { actor, .. } if hex::decode(actor).is_ok_and(|it| OriginalId::in_actor(&it).is_some()))
 }
 
-/// How an old epoch relates to a newer one.
-struct Relation<'a> {
-    old: &'a JsonDocument,
-    id: EpochId,
-    /// The old changes that may be late, each after its dependencies.
-    changes: Vec<ChangeMetadata<'a>>,
-    /// The changes that the newer epoch did not have at its start.
-    late: BTreeMap<ChangeHash, OriginalId>,
-    /// The changes that belong to the document of the newer epoch, and not to another one with the same key.
-    continued: BTreeSet<ChangeHash>,
-    /// The changes with which the newer epoch began, if it directly follows the old one.
-    start: Option<EpochContent>,
-}
-
-impl Relation<'_> {
-    /// Whether the old document at these heads has all changes with which the newer epoch began.
-    fn has_seen_start(&self, heads: &[ChangeHash]) -> bool {
-        let later: BTreeSet<_> = self.old.document.get_changes_meta(heads).iter().map(|change| change.hash).collect();
-        let past = Vec::from_iter(self.changes.iter().filter(|change| !later.contains(&change.hash)).cloned());
-        self.start.as_ref().is_some_and(|start| start.is_in(&with_changes(EpochContent::default(), &past, self.id)))
-    }
-
-    fn without_copy(&self, copies: &BTreeMap<OriginalId, ChangeHash>) -> Vec<ChangeHash> {
-        self.late.iter().filter(|(_, original)| !copies.contains_key(original)).map(|(hash, _)| *hash).collect()
-    }
-}
-
 pub(super) fn version_of(heads: impl IntoIterator<Item = ChangeHash>) -> Version {
     SeenHeads { heads: heads.into_iter().collect(), ..SeenHeads::default() }.encode()
 }
@@ -138,6 +114,15 @@ impl SharedDocument for JsonDocument {
         Ok(with_changes(content, &self.document.get_changes_meta(&[]), id))
     }
 
+    fn final_content(&self, lineage: &Lineage) -> Result<EpochContent, Error> {
+        let content = self.content(lineage.id())?;
+        if lineage.id() == EpochId::default() {
+            return Ok(content);
+        }
+        let later = self.document.get_changes_meta(&self.at(lineage.start())?.heads);
+        Ok(content.with_writes(&with_changes(EpochContent::default(), &later, lineage.id())))
+    }
+
     fn inherits(&self, lineage: &Lineage, versions: &[Version]) -> Vec<bool> {
         let ended = lineage.ended().unwrap_or_default();
         let last = ended.iter().flat_map(|epoch| epoch.content.streams.values()).map(|end| end.1[0]);
@@ -155,65 +140,9 @@ impl SharedDocument for JsonDocument {
         most: usize,
         chooser: Chooser<'_>,
     ) -> Result<Copies, Error> {
-        let Some(relation) = self.relation(lineage, old)? else { return Ok(Copies::unrelated()) };
-        let known = self.copies();
-        let mut missing = relation.without_copy(&known);
-        within("the late changes of a document", missing.len(), most)?;
-        let Relation { old, changes, late, continued, .. } = &relation;
-        missing.retain(|hash| !continued.contains(hash));
-        let mut refusal = (old.exists() && old.shows_any(&missing)).then(|| GONE.to_owned());
-
-        // Only a document resolver learns of a delete. Earlier releases copy none.
-        let copies_deletes = matches!(chooser, Chooser::Document(..)) && self.has_recorded_times();
-        let mut copier = Copier { start: self.at(lineage.start())?, tips: BTreeMap::new(), fork: None };
-        let mut made = Changes::default();
-        for change in changes {
-            let from = if old.creates(change) { &[][..] } else { &change.deps };
-            let mut tips = copier.tips_of(&change.deps);
-            match late.get(&change.hash).copied() {
-                Some(original) if let Some(copy) = known.get(&original) => tips = BTreeSet::from([*copy]),
-                Some(original)
-                    if continued.contains(&change.hash)
-                        && let Some(edit) = old.edit(from, &[change.hash], (change, original), chooser)?
-                        && (edit.after.is_some() || copies_deletes) =>
-                {
-                    let mut fork = copier.fork(self, &tips)?;
-                    // A merge by content would not notice the edits that this delete has missed.
-                    if edit.deletes_all_of(&fork, chooser)? && !relation.has_seen_start(&change.deps) {
-                        copier.tips.insert(change.hash, tips);
-                        continue;
-                    }
-                    match fork.rewrite(&edit, Precedence::ByTime, chooser) {
-                        Ok(copy) => {
-                            made.add(self.take(copy, ChangeSource::Trusted)?);
-                            tips = fork.document.get_heads().into_iter().collect();
-                            copier.fork = Some(fork).filter(|fork| !fork.deleted);
-                        }
-                        Err(error @ Error::Unavailable { .. }) => return Err(error),
-                        Err(error) => refusal = Some(error.to_string()),
-                    }
-                    within("the bytes of late changes", made.chunks.iter().map(Vec::len).sum(), LATE_BYTES_MAX)?;
-                }
-                _ => {}
-            }
-            copier.tips.insert(change.hash, tips);
-        }
-        let heads = old.document.get_heads();
-        let is_deleted = old.view(chooser)?.view.is_none();
-        let is_copied_creation = |change: &ChangeMetadata<'_>| {
-            old.creates(change) && late.contains_key(&change.hash) && continued.contains(&change.hash)
-        };
-        // A delete that has not seen all edits is overruled.
-        if is_deleted && relation.has_seen_start(&heads) {
-            let mut fork = copier.fork(self, &copier.tips_of(&heads))?;
-            // An open question keeps the edits that no delete has seen. A further delete would drop these edits.
-            if old.questions(None, chooser)?.is_empty() && fork.view(chooser)?.view.is_some() {
-                made.add(self.take(fork.delete().unwrap_or_default(), ChangeSource::Trusted)?);
-            }
-        } else if is_deleted && self.exists() && changes.iter().any(is_copied_creation) {
-            refusal = Some("one of two creations of the document was deleted again".to_owned());
-        }
-        Ok(Copies { deltas: made.into_delta().into_iter().collect(), refusal })
+        let Some(relation) = Relation::of(self, lineage, old)? else { return Ok(Copies::unrelated()) };
+        let start = self.at(lineage.start())?;
+        Copier::new(self, start, &relation, chooser).run(most)
     }
 
     fn find(&self, lineage: &Lineage, names: &[&ChangeName]) -> Vec<Presence> {
@@ -300,31 +229,6 @@ fn with_changes(mut content: EpochContent, changes: &[ChangeMetadata<'_>], id: E
     content
 }
 
-/// Finds the versions on which copies are made.
-struct Copier {
-    start: SeenHeads,
-    /// For each old change, the latest copies of it or of its past.
-    tips: BTreeMap<ChangeHash, BTreeSet<ChangeHash>>,
-    /// The fork of the last copy. Most late changes follow each other.
-    fork: Option<JsonDocument>,
-}
-
-impl Copier {
-    fn tips_of(&self, old: &[ChangeHash]) -> BTreeSet<ChangeHash> {
-        old.iter().filter_map(|hash| self.tips.get(hash)).flatten().copied().collect()
-    }
-
-    fn fork(&mut self, document: &JsonDocument, tips: &BTreeSet<ChangeHash>) -> Result<JsonDocument, Error> {
-        match self.fork.take() {
-            _ if tips.is_empty() => {
-                Ok(JsonDocument { deleted: self.start.deleted, ..document.fork(&self.start.heads)? })
-            }
-            Some(fork) if fork.document.get_heads().iter().eq(tips) => Ok(fork),
-            _ => document.fork(&Vec::from_iter(tips.iter().copied())),
-        }
-    }
-}
-
 impl JsonDocument {
     /// Merges all late changes of an `old` epoch in one write. Other clusters would not make the same write, so the epoch
     /// must end with it. Returns its content for the next lineage, and the reason if the write was refused.
@@ -337,22 +241,21 @@ impl JsonDocument {
         old: OldEpoch<'_>,
         chooser: Chooser<'_>,
     ) -> Result<(EpochContent, Option<String>), Error> {
-        let own = self.content(lineage.id())?;
-        let Some(relation) = self.relation(lineage, old)? else { return Ok((own, Copies::unrelated().refusal)) };
+        let own = self.final_content(lineage)?;
+        let Some(relation) = Relation::of(self, lineage, old)? else { return Ok((own, Copies::unrelated().refusal)) };
         let missing = relation.without_copy(&self.copies());
-        let Relation { old, id, changes, continued, .. } = relation;
+        let Relation { old, id, ref changes, ref continued, .. } = relation;
         let is_foreign = |change: &&ChangeMetadata<'_>| !continued.contains(&change.hash) || begins_anew(change);
         let foreign = BTreeSet::from_iter(changes.iter().filter(is_foreign).map(|change| change.hash));
         if old.shows_any(&Vec::from_iter(missing.into_iter().filter(|hash| foreign.contains(hash)))) {
-            return Ok((with_changes(own, &changes, id), Some(GONE.to_owned())));
+            return Ok((with_changes(own, changes, id), Some(GONE.to_owned())));
         }
         let heads = old.document.get_heads();
-        let (known, mut late, mut last) = (own.clone().with(&lineage.ended()?), BTreeSet::new(), None);
-        // A change that needed no copy is in the past of a later one that has a copy.
-        let is_known = |change: &&ChangeMetadata<'_>| OriginalId::of(change, id).is_some_and(|it| it.is_in(&known));
-        let base: Vec<_> = changes.iter().filter(is_known).map(|change| change.hash).collect();
-        let unknown: BTreeSet<_> = old.document.get_changes_meta(&base).iter().map(|change| change.hash).collect();
-        for change in changes.iter().filter(|change| unknown.contains(&change.hash)) {
+        let known = own.clone().with(&lineage.ended()?);
+        let pending = relation.pending(|original| original.is_in(&known));
+        let mut late = BTreeSet::new();
+        let mut last = None;
+        for change in changes.iter().filter(|change| pending.contains(&change.hash)) {
             late.insert(change.hash);
             last = OriginalId::of(change, id).map(|original| (change, original)).or(last);
         }
@@ -369,7 +272,7 @@ impl JsonDocument {
                 old.view(chooser)?.view.is_none().then(|| "it was deleted after many late writes".to_owned())
             }
         };
-        Ok((with_changes(own, &changes, id), refusal))
+        Ok((with_changes(own, changes, id), refusal))
     }
 
     /// The documents with late edits that have no copy here, and that readers of the `old` epoch saw only as candidates of a conflict.
@@ -383,7 +286,7 @@ impl JsonDocument {
         old: OldEpoch<'_>,
         chooser: Chooser<'_>,
     ) -> Result<Vec<View>, Error> {
-        let Some(relation) = self.relation(lineage, old)? else { return Ok(Vec::new()) };
+        let Some(relation) = Relation::of(self, lineage, old)? else { return Ok(Vec::new()) };
         let missing = relation.without_copy(&self.copies());
         let mut documents = relation.old.former_documents_with(&missing)?;
         if missing.iter().any(|hash| !relation.continued.contains(hash)) {
@@ -397,35 +300,6 @@ impl JsonDocument {
 
     fn creates(&self, change: &ChangeMetadata<'_>) -> bool {
         self.is_unwritten(&change.deps) || begins_anew(change)
-    }
-
-    /// `None` if it is not known which changes of the old epoch are late.
-    fn relation<'a>(&self, lineage: &Lineage, epoch: OldEpoch<'a>) -> Result<Option<Relation<'a>>, Error> {
-        let (ended, past) = (lineage.ended()?, epoch.lineage.ended()?);
-        let (id, is_ancestor) = (epoch.id_among(&ended), epoch.among(&ended).is_some());
-        let Some(old) = epoch.document.as_json().map(|old| &*old) else { return Ok(None) };
-        let mut start = Vec::new();
-        if !is_ancestor {
-            // Another home has begun the old epoch. That does no harm if this document has all that it began with.
-            let known = self.content(lineage.id())?.with(&ended);
-            let mut recorded =
-                past.iter().filter(|it| ended.first().is_some_and(|first| first.number <= it.number)).peekable();
-            if recorded.peek().is_none() || !recorded.all(|it| it.content.is_in(&known)) {
-                return Ok(None);
-            }
-            start = old.at(epoch.lineage.start())?.heads;
-        }
-        let (inherited, changes) = (EpochContent::default().with(&ended), old.document.get_changes_meta(&start));
-        let start = self.at(lineage.start())?;
-        let is_purged =
-            start.deleted || ended.iter().any(|it| it.number >= epoch.number && it.content.deletes.is_some());
-        let recreated_ms = self.fork(&start.heads)?.recreated_ms();
-        let originals = changes.iter().filter_map(|change| Some((change.hash, OriginalId::of(change, id)?)));
-        let late = BTreeMap::from_iter(originals.filter(|(_, original)| !original.is_in(&inherited)));
-        let continued =
-            old.continued_changes(&late.keys().copied().collect(), |began_ms| !is_purged && began_ms == recreated_ms);
-        let start = ended.last().filter(|last| last.id == id).map(|last| last.content.clone());
-        Ok(Some(Relation { old, id, changes, late, continued, start }))
     }
 
     /// Whether one of the `later` changes removes a value that one of the `earlier` ones has written.

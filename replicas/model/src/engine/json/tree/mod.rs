@@ -285,10 +285,15 @@ impl<'a> Merger<'a> {
 
     /// The former lives that a new epoch has kept as candidates.
     pub(crate) fn carried_lives(&self) -> impl Iterator<Item = &Candidate> {
+        self.listed_lives().map(|(_, life)| life)
+    }
+
+    /// The [carried lives](Self::carried_lives), each with the change that lists it.
+    pub(crate) fn listed_lives(&self) -> impl Iterator<Item = (usize, &Candidate)> {
         let ended = self.graph.ended(&self.past, &[]);
         let losers = self.graph.registers[DOCUMENT].details().losers.iter();
         let open = losers.filter(move |(site, _)| self.counts(site.change) && !self.graph.is_in(site.change, &ended));
-        open.map(|(_, loser)| &loser.candidate)
+        open.map(|(site, loser)| (site.change, &loser.candidate))
     }
 
     pub(crate) fn operation(&self, cell: &Cell, entry: &Entry) -> &'a ObjId {

@@ -11,6 +11,8 @@ mod clocks;
 #[cfg(test)]
 mod conditions;
 #[cfg(test)]
+mod downloads;
+#[cfg(test)]
 mod enrolment;
 #[cfg(test)]
 mod environment;

@@ -17,7 +17,8 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use skerry_model::problem::{Problem, ProblemKind};
 
-use crate::access::{Access, Admission, Rule, admit, only_reads, until_revoked};
+use crate::access::{Access, Admission, Rule, admit, only_reads, ticket_in, until_revoked};
+use crate::attachments::routes::is_download;
 use crate::dispatch::Dispatcher;
 use crate::limits::PREFLIGHT_SECONDS;
 use crate::problem::ProblemResponse;
@@ -183,6 +184,8 @@ fn judge(allowed: &Allowed, access: &Access, request: &Request) -> Result<Option
         return match only(request.headers(), SEC_FETCH_SITE)? {
             // Other sites may link to the console. Its first page is a static file.
             Some("cross-site") if request.uri().path() == "/" => Ok(None),
+            // A picture or a link has no `Origin`. Only a guarded server checks its ticket.
+            Some("cross-site") if !is_open && is_download_with_ticket(request) => Ok(None),
             Some("cross-site") => forbidden("web pages of other sites may not use this server".to_owned()),
             _ => Ok(None),
         };
@@ -194,6 +197,10 @@ fn judge(allowed: &Allowed, access: &Access, request: &Request) -> Result<Option
     }
     // A clone of the header would keep the whole buffer of the request during a long poll.
     Ok(HeaderValue::from_str(origin).ok().filter(|_| allowed.is_configured(origin)))
+}
+
+fn is_download_with_ticket(request: &Request) -> bool {
+    request.method() == Method::GET && is_download(request.uri().path()) && ticket_in(request.uri()).is_some()
 }
 
 /// The value of a header that may appear only once; `None` when it is absent.

@@ -86,6 +86,13 @@ pub(crate) const TCP_BACKLOG: i32 = 1_024;
 pub const OPEN_FILES_RESERVED: u64 = 640;
 /// How long a client may pause while it sends a request or reads an answer.
 pub const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// How long a connection that has carried a request with credentials waits for the next request. A load balancer that reuses a
+/// connection just as the server closes it responds with 502, and balancers keep theirs for up to 600 seconds.
+#[cfg(feature = "http")]
+pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(620);
+/// The longest name under which a download is saved, in bytes.
+#[cfg(feature = "http")]
+pub(crate) const FILE_NAME_BYTES_MAX: usize = 1_024;
 /// The longest head of a request, in bytes. Each connection may hold a buffer of this size.
 pub const HEAD_BYTES_MAX: usize = 64 << 10;
 /// The shortest time between two log lines about requests that were refused for the same reason.

@@ -1,7 +1,8 @@
 //! The HTTP/1.1 server of core nodes and edges. Clients cannot occupy connections without using them: a client that
 //! sends nothing, stops in the middle of a request or does not read its answer is disconnected after
-//! [`SILENCE_MAX`](crate::limits::SILENCE_MAX). When the limit of connections is reached, those that have been idle for
-//! the longest time are closed. The connection of a client without credentials always counts as idle.
+//! [`SILENCE_MAX`](crate::limits::SILENCE_MAX). After a request with credentials, the next one may take longer to arrive.
+//! When the limit of connections is reached, those that have been idle for the longest time are closed.
+//! The connection of a client without credentials always counts as idle.
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -13,12 +13,13 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use skerry_model::attachment::{Attachment, PART_BYTES, check_size};
 use skerry_model::engine::Write;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::request::{Address, ETag};
+use skerry_model::request::{Address, Conditions, ETag};
 
 use super::bodies::Attached;
 use super::{
@@ -27,7 +28,7 @@ use super::{
 use super::{Naming, unavailable};
 use crate::access::Principal;
 use crate::extract::{AtDocument, NoParameters, Parameters};
-use crate::limits::FILE_MEMORY_TIMEOUT;
+use crate::limits::{FILE_MEMORY_TIMEOUT, FILE_NAME_BYTES_MAX};
 use crate::memory::{Memory, Reserved};
 use crate::openapi::OpenApi;
 use crate::payload::{RawBody, refuse_encoded, unreadable};
@@ -39,9 +40,8 @@ const FILES: &str = "/v1/collections/{collection}/documents/{key}/attachments";
 const FILE: &str = "/v1/collections/{collection}/documents/{key}/attachments/{file}";
 const BYTES: &str = "application/octet-stream";
 /// The console has the same origin, so no file may run as a page. No cache may keep a file, because an erasure would miss it.
-const DOWNLOAD: [(HeaderName, &str); 6] = [
+const DOWNLOAD: [(HeaderName, &str); 5] = [
     (CONTENT_TYPE, BYTES),
-    (header::CONTENT_DISPOSITION, "attachment"),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (header::CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'"),
     (header::ACCEPT_RANGES, "bytes"),
@@ -90,7 +90,9 @@ pub fn routes(service: Service) -> Router {
 }
 
 pub fn describe_routes(api: &mut OpenApi) {
-    use ProblemKind::{Changed, CollectionNotFound, DocumentNotFound, NotWritableHere, PastHorizon, Refused};
+    use ProblemKind::{
+        Changed, CollectionNotFound, DocumentNotFound, NotWritableHere, PastHorizon, PreconditionFailed, Refused,
+    };
     let mut attach = api.post(FILES, "Stores a file, and returns the name that the document must then contain");
     attach.takes_as(BYTES).answers::<Attached>(201).problems(&[CollectionNotFound, NotWritableHere]);
     let mut file = api.get(FILE, "Reads a file that the document names");
@@ -99,7 +101,7 @@ pub fn describe_routes(api: &mut OpenApi) {
         .answers_as(206, BYTES)
         .answers_empty(304)
         .answers_empty(416);
-    file.problems(&[CollectionNotFound, DocumentNotFound, Changed, PastHorizon, Refused]);
+    file.problems(&[CollectionNotFound, DocumentNotFound, Changed, PastHorizon, PreconditionFailed, Refused]);
     api.post(TRANSFERS, "Carries out one step of a transfer that can be resumed")
         .takes_as(media::CBOR)
         .answers_as(200, media::CBOR);
@@ -154,6 +156,8 @@ async fn attach(
 struct DownloadParameters {
     /// The moment at which the document named the file.
     as_of: Option<String>,
+    /// The name under which a browser saves the file.
+    filename: Option<String>,
     /// Takes the place of a token.
     #[serde(rename = "ticket")]
     _ticket: Option<String>,
@@ -181,7 +185,7 @@ async fn download(
     State(service): State<Service>,
     Extension(sender): Extension<Principal>,
     path: Result<Path<(String, String, String)>, PathRejection>,
-    Parameters(DownloadParameters { as_of, .. }): Parameters<DownloadParameters>,
+    Parameters(DownloadParameters { as_of, filename, .. }): Parameters<DownloadParameters>,
     headers: HeaderMap,
 ) -> Result<Response, ProblemResponse> {
     let Path((collection, key, name)) =
@@ -189,10 +193,17 @@ async fn download(
     let name: Attachment = name.parse()?;
     let (size, tag) = (name.whole().end, format!("\"{}\"", name.hash()));
     let source = Download { service, sender, file: FileId { at: Address::new(&collection, &key)?, name }, as_of };
+    let disposition = (header::CONTENT_DISPOSITION, disposition(filename.as_deref())?);
     let conditions = crate::conditions::parse(&headers)?;
-    if conditions.if_match.is_none() && !conditions.hold(Some(&ETag(name.hash()))) {
+    let version = ETag(name.hash());
+    if !conditions.hold(Some(&version)) {
+        // A missing file or right comes first (RFC 9110, section 13.2.1).
         source.ask(FileRequest::List).await?;
-        return Ok((StatusCode::NOT_MODIFIED, DOWNLOAD, [(header::ETAG, tag)]).into_response());
+        if !(Conditions { if_none_match: None, ..conditions }).hold(Some(&version)) {
+            let detail = format!("the file has the tag {tag}, which If-Match does not name");
+            return Err(Problem::new(ProblemKind::PreconditionFailed, detail).into());
+        }
+        return Ok((StatusCode::NOT_MODIFIED, DOWNLOAD, [(header::ETAG, tag), disposition]).into_response());
     }
     let is_same_file = headers.get(header::IF_RANGE).is_none_or(|known| known == &tag);
     let wanted =
@@ -203,12 +214,23 @@ async fn download(
     let partial =
         wanted.as_ref().map(|range| [(CONTENT_RANGE, format!("bytes {}-{}/{size}", range.start, range.end - 1))]);
     let (status, range) = wanted.map_or((StatusCode::OK, name.whole()), |range| (StatusCode::PARTIAL_CONTENT, range));
-    let described = [(header::ETAG, tag), (header::CONTENT_LENGTH, range.len().to_string())];
+    let described = [(header::ETAG, tag), (header::CONTENT_LENGTH, range.len().to_string()), disposition];
     // The first part decides the status. After a later error, the body is shorter than its stated length.
     let mut parts = read(source, range);
     let first = parts.try_next().await?;
     Ok((status, DOWNLOAD, described, partial, Body::from_stream(stream::iter(first.map(Ok)).chain(parts)))
         .into_response())
+}
+
+/// The header `Content-Disposition` (RFC 6266). Browsers ignore the attribute `download` of a link to another origin.
+fn disposition(filename: Option<&str>) -> Answer<String> {
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+    let Some(filename) = filename else { return Ok("attachment".to_owned()) };
+    if !(1..=FILE_NAME_BYTES_MAX).contains(&filename.len()) || filename.contains(char::is_control) {
+        let detail = format!("filename must have 1 to {FILE_NAME_BYTES_MAX} bytes, without control characters");
+        return Err(Problem::new(ProblemKind::Malformed, detail));
+    }
+    Ok(format!("attachment; filename*=UTF-8''{}", utf8_percent_encode(filename, ESCAPED)))
 }
 
 /// One range (RFC 9110, section 14.1.2). `None` if the header is to be ignored.

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::ACCEPT_PAUSE;
+use crate::limits::{ACCEPT_PAUSE, KEEP_ALIVE, SILENCE_MAX};
 use crate::tcp::SharedTcp;
 
 /// Finding the idle connections takes a look at all. So one of this many is closed at once.
@@ -47,6 +47,8 @@ pub(super) struct Connection {
     /// The end of the [`GRACE_PERIOD`]. The first answer ends that period earlier.
     spared_until: Option<Instant>,
     has_answered: AtomicBool,
+    /// Whether any answered request had credentials. A load balancer sends other requests on the same connection.
+    had_credentials: AtomicBool,
     /// Closes the connection as soon as it is idle.
     pub(super) close: CancellationToken,
     /// `None` on the admin socket and the node port.
@@ -54,6 +56,11 @@ pub(super) struct Connection {
 }
 
 impl Connection {
+    /// How long the server waits for the head of the next request.
+    pub(super) fn head_timeout(&self) -> Duration {
+        if self.had_credentials.load(Relaxed) { KEEP_ALIVE } else { SILENCE_MAX }
+    }
+
     fn is_idle(&self) -> bool {
         !self.is_busy.load(Relaxed) || self.is_anonymous.load(Relaxed)
     }
@@ -74,9 +81,10 @@ pub(super) struct Opened {
 
 impl Opened {
     pub(super) fn note_answer(&self) {
-        let Connection { is_busy, has_sent, is_anonymous, used, has_answered, .. } = &*self.connection;
+        let Connection { is_busy, has_sent, is_anonymous, used, has_answered, had_credentials, .. } = &*self.connection;
         has_answered.store(true, Relaxed);
         if !is_anonymous.load(Relaxed) {
+            had_credentials.store(true, Relaxed);
             used.store(self.connections.0.opened.load(Relaxed), Relaxed);
         }
         has_sent.store(false, Relaxed);

@@ -6,6 +6,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Poll, ready};
+use std::time::{Duration, Instant};
 
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
@@ -14,6 +15,7 @@ use axum::http::{HeaderValue, StatusCode, Version};
 use axum::response::Response;
 use futures::future::BoxFuture;
 use hyper::body::Incoming;
+use hyper::rt::{Sleep, Timer};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -21,7 +23,7 @@ use parking_lot::Mutex;
 use tokio_io_timeout::TimeoutStream;
 
 use super::bodies::{RequestBody, ResponseBody, discard};
-use super::connections::Opened;
+use super::connections::{Connection, Opened};
 use super::hibernation::{Exchange, Line, Resumption};
 use super::{Client, Endless};
 use crate::dispatch::Dispatcher;
@@ -73,7 +75,7 @@ async fn until_quiet(line: Line, conversation: &Arc<Conversation>, exchange: &Mu
         })
     });
     let mut served = http1::Builder::new()
-        .timer(TokioTimer::new())
+        .timer(HeadTimer(Arc::clone(&conversation.opened.connection)))
         .header_read_timeout(SILENCE_MAX)
         .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(line), service)
@@ -103,6 +105,20 @@ async fn until_quiet(line: Line, conversation: &Arc<Conversation>, exchange: &Mu
         tracing::debug!(%error, "an HTTP connection failed");
     }
     None
+}
+
+/// hyper has one fixed timeout for the heads of all requests, and uses its timer for nothing else. This timer takes the present
+/// timeout of the connection instead.
+struct HeadTimer(Arc<Connection>);
+
+impl Timer for HeadTimer {
+    fn sleep(&self, _: Duration) -> Pin<Box<dyn Sleep>> {
+        TokioTimer::new().sleep(self.0.head_timeout())
+    }
+
+    fn sleep_until(&self, _: Instant) -> Pin<Box<dyn Sleep>> {
+        TokioTimer::new().sleep(self.0.head_timeout())
+    }
 }
 
 /// Marks a connection as busy until its answer is sent.

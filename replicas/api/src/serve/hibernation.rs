@@ -26,7 +26,6 @@ use tokio::time::timeout;
 
 use super::bodies::ResponseBody;
 use super::connections::Connection;
-use crate::limits::SILENCE_MAX;
 use crate::listen::Connected;
 
 /// The read that ends a hibernation takes a usual request whole.
@@ -106,7 +105,7 @@ impl Line {
     pub(super) async fn hibernate(&mut self, exchange: &Mutex<Exchange>) -> ControlFlow<()> {
         let (answer, close) = (exchange.lock().answer.take(), self.connection.close.clone());
         let Some(mut answer) = answer else {
-            let waited = close.run_until_cancelled(timeout(SILENCE_MAX, self.has_more())).await;
+            let waited = close.run_until_cancelled(timeout(self.connection.head_timeout(), self.has_more())).await;
             // Then hyper only shuts the connection down.
             if waited != Some(Ok(true)) {
                 close.cancel();

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::time::{Instant, sleep};
 
-use crate::limits::{AWAKE_CONNECTIONS_MAX, SILENCE_MAX};
+use crate::limits::{AWAKE_CONNECTIONS_MAX, KEEP_ALIVE, SILENCE_MAX};
 use crate::payload::RawBody;
 use crate::serve::Server;
 
@@ -81,5 +81,16 @@ async fn a_hibernating_connection_ends_with_its_client_or_after_a_silence() {
     let ((mut client, serving), began) = (connect(AWAKE_CONNECTIONS_MAX, 1_000), Instant::now());
     client.write_all(REQUESTS[0].as_bytes()).await.unwrap();
     serving.await.unwrap();
-    assert_eq!(began.elapsed(), 3 * PAUSE + SILENCE_MAX);
+    assert_eq!(began.elapsed(), 3 * PAUSE + KEEP_ALIVE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_connection_that_has_carried_a_request_outlasts_a_load_balancer() {
+    for (sent, open_for) in [("", SILENCE_MAX), (REQUESTS[0], 3 * PAUSE + KEEP_ALIVE)] {
+        let (mut client, serving) = connect(0, 1_000);
+        let began = Instant::now();
+        client.write_all(sent.as_bytes()).await.unwrap();
+        serving.await.unwrap();
+        assert_eq!(began.elapsed(), open_for);
+    }
 }

@@ -23,7 +23,7 @@ kind: Service
 metadata:
   name: skerry-clients
 spec:
-  # All requests of an edge must reach one node, which keeps the parts of a long message.
+  # Otherwise the nodes copy the parts of an edge's long message from each other.
   sessionAffinity: ClientIP
   selector:
     app: skerry

@@ -1,4 +1,4 @@
-//! Edges behind slow lines, lines that break off, and a proxy that refuses large bodies.
+//! Edges behind slow lines, lines that break off, a proxy that refuses large bodies, and a load balancer.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -10,8 +10,9 @@ use rand::distr::Alphanumeric;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
+use skerry_channel::frame;
 use skerry_tests::cities::Line;
-use skerry_tests::processes::{Cluster, Edge, run, until};
+use skerry_tests::processes::{Cluster, Edge, http, run, until};
 
 use super::requests::{BINARIES, create, read, sync_status, write};
 
@@ -22,12 +23,17 @@ const LASTS: Duration = Duration::from_secs(1);
 
 /// A proxy in front of a node. It passes each connection to `carry`, together with a connection to the node.
 pub(super) fn proxy(node: &str, carry: fn(TcpStream, TcpStream)) -> String {
+    balancer(&[node.to_owned()], carry)
+}
+
+/// A [`proxy`] that connects to these nodes in turn.
+fn balancer(nodes: &[String], carry: fn(TcpStream, TcpStream)) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    let node = node.trim_start_matches("http://").to_owned();
+    let nodes = Vec::from_iter(nodes.iter().map(|node| node.trim_start_matches("http://").to_owned()));
     thread::spawn(move || {
-        for client in listener.incoming().filter_map(Result::ok) {
-            let Ok(server) = TcpStream::connect(&node) else { continue };
+        for (client, node) in listener.incoming().filter_map(Result::ok).zip(nodes.iter().cycle()) {
+            let Ok(server) = TcpStream::connect(node) else { continue };
             thread::spawn(move || carry(client, server));
         }
     });
@@ -96,14 +102,14 @@ pub(super) fn large(bytes: usize, seed: u64) -> Value {
 }
 
 /// Writes documents at both ends and expects each of them at the other end.
-fn check(carry: fn(TcpStream, TcpStream)) {
-    let cluster = Cluster::start(BINARIES, 1, 1);
+fn check(nodes: usize, carry: fn(TcpStream, TcpStream)) {
+    let cluster = Cluster::start(BINARIES, nodes, 1);
     let core = cluster.url(0);
     create(&core, "items", "lww");
     // Each document needs more than one connection.
     let bytes = 3 * RATE;
     assert_eq!(write(&core, "PUT", "items", "down", &large(bytes, 1)), 201);
-    let edge = Edge::start_to(&cluster, "tablet", &proxy(&core, carry));
+    let edge = Edge::start_to(&cluster, "tablet", &balancer(&cluster.urls(), carry));
     until("the document at the edge", || read(&edge.url(), "items", "down"));
     assert_eq!(write(&edge.url(), "PUT", "items", "up", &large(bytes, 2)), 201);
     (0..10).for_each(|number| {
@@ -115,12 +121,51 @@ fn check(carry: fn(TcpStream, TcpStream)) {
 
 #[test]
 fn documents_arrive_over_a_slow_line_that_breaks_off() {
-    check(slow);
+    check(1, slow);
+}
+
+#[test]
+fn a_broken_transfer_continues_at_another_node() {
+    check(3, slow);
+}
+
+#[test]
+fn a_damaged_part_is_forgotten_by_all_nodes() {
+    let cluster = Cluster::start(BINARIES, 3, 1);
+    let digest = frame::digest(b"123456");
+    // The parts are JSON numbers, so that they can be sent as such.
+    let send = |node: usize, at: usize, part: u32| {
+        let url = format!("{}/v1/sync/frames/{digest}?length=6&at={at}", cluster.url(node));
+        http(&url, "PUT", Some(&json!(part))).unwrap().1
+    };
+    assert_eq!(send(0, 0, 99)["received"], 2);
+    // Nodes ask each other once the cluster has raised its format.
+    until("the first part at the second node", || (send(1, 2, 34)["received"] == 4).then_some(()));
+    assert!(send(2, 4, 56)["detail"].to_string().contains("does not match its digest"));
+    for node in 0..3 {
+        assert_eq!(send(node, 2, 34)["received"], 0);
+    }
+}
+
+#[test]
+fn the_command_attaches_a_file_through_a_proxy_that_takes_short_bodies() {
+    let cluster = Cluster::start(BINARIES, 1, 1);
+    create(&cluster.url(0), "items", "lww");
+    let path = |name: &str| cluster.folder().join(name).display().to_string();
+    let content = large(1_500_000, 3).to_string();
+    std::fs::write(path("scan"), &content).unwrap();
+    let url = proxy(&cluster.url(0), short_bodies);
+    cluster.cli_through(&url, &["put", "items", "roof", "{}"]).unwrap();
+    cluster.cli_through(&url, &["attach", "items", "roof", "/scan", &path("scan")]).unwrap();
+    cluster.cli_through(&url, &["attachment", "items", "roof", "/scan", "--out", &path("copy")]).unwrap();
+    assert!(std::fs::read_to_string(path("copy")).unwrap() == content);
+    let refused = cluster.cli_through(&url, &["put", "items", "door", &large(50_000, 4).to_string()]).unwrap_err();
+    assert!(refused.contains("refuses a body of this size"), "{refused}");
 }
 
 #[test]
 fn documents_pass_a_proxy_that_takes_short_bodies() {
-    check(short_bodies);
+    check(1, short_bodies);
 }
 
 #[test]

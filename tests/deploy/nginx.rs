@@ -1,9 +1,11 @@
 //! Debian's nginx in front of a node, with the configuration of docs/operate/deploy.md and without it.
 
 use std::net::TcpStream;
+use std::time::Duration;
 
 use serde_json::json;
-use skerry_tests::processes::{Cluster, Edge, Process, free_port, http, until};
+use skerry_tests::cities::Line;
+use skerry_tests::processes::{Cluster, Edge, Process, free_port, http, run, until};
 use skerry_tls::Trust;
 
 use super::automerge_client::{Client, installed};
@@ -154,6 +156,57 @@ fn conditions_work_on_compressed_documents_with_nginx() {
     assert!(checked["scn"].is_string(), "{checked}");
     assert_eq!(guarded.send(put("", 1).header("if-match", tag("skerry-etag")))["change"], "updated");
     assert_eq!(guarded.send(put(&format!("?base={}", tag("etag")), 2))["change"], "updated");
+}
+
+/// Three nodes with a common store, and the block `upstream` that has them as `http://nodes`.
+fn in_round_robin() -> (Guarded, String) {
+    let guarded = Guarded::of(Cluster::start_with(BINARIES, 3, 2, &["--http-plain"]), Trust::Nobody);
+    let store = format!("file://{}/shared", guarded.cluster.folder().display());
+    guarded.operator(&["attachments", "store", &store]).unwrap();
+    let servers = Vec::from_iter(guarded.cluster.urls().iter().map(|url| url.replace("http://", "server ") + ";"));
+    (guarded, format!("upstream nodes {{ {} }}", servers.concat()))
+}
+
+/// The delay keeps the pieces of an edge short, as on a slow line.
+#[test]
+#[ignore = "needs nginx"]
+fn files_arrive_in_round_robin_with_nginx() {
+    let (guarded, upstream) = in_round_robin();
+    let [global, server] = documented("http://nodes");
+    let proxies = [Nginx::before("http://nodes", &upstream), Nginx::start(&(global + &upstream), &server)];
+    let token = guarded.token("me", "write");
+    let cluster = guarded.cluster.with_token(&token);
+    let path = |name: &str| cluster.folder().join(name).display().to_string();
+    let content = Vec::from_iter((0..100_000_u32).flat_map(|n| *blake3::hash(&n.to_le_bytes()).as_bytes()));
+    std::fs::write(path("photo"), &content).unwrap();
+    for (nginx, name) in proxies.iter().zip(["default", "documented"]) {
+        let line = Line::delayed(&nginx.url(), Duration::from_millis(50));
+        let edge = Edge::start_to(&cluster, name, &line.url());
+        edge.synced();
+        let from_edge = format!("{name}-edge");
+        run(BINARIES.edge, &edge.url(), &["put", "items", &from_edge, "{}"]).unwrap();
+        run(BINARIES.edge, &edge.url(), &["attach", "items", &from_edge, "/photo", &path("photo")]).unwrap();
+        run(BINARIES.edge, &edge.url(), &["sync"]).unwrap();
+        let command = |arguments: &[&str]| cluster.cli_through(&nginx.url(), arguments).unwrap();
+        command(&["put", "items", name, "{}"]);
+        command(&["attach", "items", name, "/photo", &path("photo")]);
+        for key in [name, &from_edge] {
+            command(&["attachment", "items", key, "/photo", "--out", &path(&format!("{key}.jpg"))]);
+            assert!(std::fs::read(path(&format!("{key}.jpg"))).unwrap() == content, "{key}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn the_documented_proxy_passes_long_tokens_and_large_files_with_nginx() {
+    let guarded = Guarded::start();
+    let [global, server] = documented(&guarded.cluster.url(0));
+    let nginx = Nginx::start(&global, &server);
+    let files = format!("{}/v1/collections/items/documents/roof/attachments", nginx.url());
+    assert_eq!(guarded.ask("POST", &files, Some(&"a".repeat(30_000))), (401, "unauthenticated".to_owned()));
+    let upload = guarded.request("POST", &files, Some(&guarded.token("me", "write"))).body(vec![7; 30 << 20]);
+    assert!(guarded.send(upload)["attachment"].is_string());
 }
 
 /// The ticket comes from another node, as behind a load balancer.

@@ -84,7 +84,8 @@ pub enum Error {
     },
     /// The core keeps asking for parts of a frame that it has already received.
     #[error(
-        "the core at {url} loses parts of a long message: a load balancer must send all requests of an edge to one node"
+        "the core at {url} loses parts of a long message: until all its nodes are upgraded, a load balancer must send \
+         all requests of an edge to one node"
     )]
     PartsLost {
         /// The URL of the core.

@@ -23,13 +23,13 @@ use skerry_api::respond::Json;
 
 use super::parts::{self, PartParameters};
 use crate::attachments::AttachmentService;
-use crate::sync::frames::Frames;
+use crate::sync::{SharedFrames, SyncService};
 
 const FRAMES: &str = "/v1/attachments/transfers/frames/{digest}";
 
-pub(super) fn transfers(service: AttachmentService) -> Router {
-    // Apart from the frames of the sync, which files must not displace.
-    let (service, frames): (Arc<dyn FileService>, _) = (Arc::new(service), Frames::default().of_route(TRANSFERS));
+pub(super) fn transfers(service: AttachmentService, sync: &SyncService) -> Router {
+    let service: Arc<dyn FileService> = Arc::new(service);
+    let frames = sync.frames(TRANSFERS);
     routes::routes(Arc::clone(&service)).route(FRAMES, put(take_piece).with_state((service, frames)))
 }
 
@@ -52,14 +52,14 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
 }
 
 async fn take_piece(
-    State((service, frames)): State<(Arc<dyn FileService>, Frames)>,
+    State((service, frames)): State<(Arc<dyn FileService>, SharedFrames)>,
     sender: Extension<Principal>,
     Path(digest): Path<String>,
     Parameters(piece): Parameters<PartParameters>,
     body: Body,
 ) -> Result<Response, ProblemResponse> {
     let answer = |frame| {
-        frames.forget(&digest);
+        frames.local.forget(&digest);
         routes::transfer(State(service), sender, RawBody(frame))
     };
     parts::take(frames.clone(), &digest, piece, body, FILE_FRAME_BYTES_MAX, answer).await

@@ -21,14 +21,13 @@ use super::{Services, audit};
 use crate::env::executor::compute;
 use crate::links::limits::LINK_FRAME_BYTES_MAX;
 use crate::links::message::{Call, Request};
-use crate::sync::EncodedAnswer;
-use crate::sync::frames::{self, Frames};
+use crate::sync::{EncodedAnswer, SharedFrames, frames};
 
 const LINK: &str = "/v1/link";
 const FRAMES: &str = "/v1/link/frames/{digest}";
 
-pub(super) fn routes(services: Services, frames: &Frames) -> Router {
-    let frames = frames.of_route(LINK);
+pub(super) fn routes(services: Services) -> Router {
+    let frames = services.sync.frames(LINK);
     Router::new()
         .route(LINK, post(exchange))
         .route(FRAMES, get(parts::rest_of_answer).with_state(frames.clone()).put(take_part))
@@ -45,7 +44,7 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
 }
 
 async fn take_part(
-    State((services, frames)): State<(Services, Frames)>,
+    State((services, frames)): State<(Services, SharedFrames)>,
     sender: Extension<Principal>,
     client: Option<Extension<Client>>,
     Path(digest): Path<String>,
@@ -58,7 +57,7 @@ async fn take_part(
 }
 
 async fn exchange(
-    State((Services { node, links, access, .. }, frames)): State<(Services, Frames)>,
+    State((Services { node, links, access, .. }, frames)): State<(Services, SharedFrames)>,
     Extension(sender): Extension<Principal>,
     client: Option<Extension<Client>>,
     RawBody(body): RawBody,

@@ -63,7 +63,6 @@ use crate::plugins::PluginService;
 use crate::plugins::audit::AuditOptions;
 use crate::queries::QueryService;
 use crate::sync::SyncService;
-use crate::sync::frames::Frames;
 use crate::telemetry::metrics::Metrics;
 use crate::transactions::TransactionService;
 
@@ -194,11 +193,10 @@ pub(crate) fn dispatcher(
         Some(Arc::new(services.attachments())),
     )
     .with_queries(queries.clone());
-    let frames = Frames::default();
     let router = Router::new()
         .merge(of_documents.router())
-        .merge(attachments::transfers(services.attachments()))
-        .merge(links::routes(services.clone(), &frames))
+        .merge(attachments::transfers(services.attachments(), &sync))
+        .merge(links::routes(services.clone()))
         .merge(history::routes(documents.clone()))
         .merge(stranded::routes(services.clone()))
         .merge(schemas::trials(documents.clone()))
@@ -209,7 +207,7 @@ pub(crate) fn dispatcher(
         .merge(tokens::explanation(tokens.clone()))
         .merge(console::routes(services.clone()))
         .merge(administration)
-        .merge(sync::routes(node.clone(), sync.clone(), metrics.clone(), &frames))
+        .merge(sync::routes(node.clone(), sync.clone(), metrics.clone()))
         .merge(events::routes(node.clone()))
         .merge(tickets::routes(tokens.clone()))
         .merge(automerge::routes(node, sync, metrics.clone(), tokens))

@@ -18,8 +18,7 @@ use skerry_api::respond::Json;
 use skerry_channel::frame;
 use skerry_model::problem::{Problem, ProblemKind};
 
-use crate::sync::EncodedAnswer;
-use crate::sync::frames::Frames;
+use crate::sync::{EncodedAnswer, SharedFrames};
 
 /// `problems` are those with which a whole frame can be answered.
 pub(super) fn describe_routes(api: &mut OpenApi, path: &str, problems: &[ProblemKind]) {
@@ -40,7 +39,7 @@ pub(super) struct PartParameters {
 
 /// Receives one part of a frame of at most `bytes_max` bytes. The request that completes the frame gets its `answer`.
 pub(super) async fn take<F: Future<Output = Result<Response, ProblemResponse>>>(
-    frames: Frames,
+    frames: SharedFrames,
     digest: &str,
     PartParameters { mut at, length }: PartParameters,
     body: Body,
@@ -53,9 +52,10 @@ pub(super) async fn take<F: Future<Output = Result<Response, ProblemResponse>>>(
         return Err(Problem::new(kind, detail).into());
     }
     check_digest(digest)?;
+    frames.catch_up(digest, length, at).await;
 
     // Looked up for each use, so that a slow request does not keep a frame in memory that the node has dropped.
-    let part = || frames.arriving(digest, length);
+    let part = || frames.local.arriving(digest, length);
     let mut chunks = body.into_data_stream();
     while let Some(chunk) = chunks.next().await {
         let chunk = chunk.map_err(|error| unreadable(&error))?;
@@ -68,7 +68,7 @@ pub(super) async fn take<F: Future<Output = Result<Response, ProblemResponse>>>(
         return Ok((StatusCode::ACCEPTED, Json(FrameReceived { received: part().received() })).into_response());
     };
     if frame::digest(&frame) != digest {
-        frames.forget(digest);
+        frames.forget(digest).await;
         return Err(Problem::new(ProblemKind::Malformed, "the frame does not match its digest: send it again").into());
     }
     answer(frame).await
@@ -86,21 +86,21 @@ pub(super) struct RestParameters {
 }
 
 pub(super) async fn rest_of_answer(
-    State(frames): State<Frames>,
+    State(frames): State<SharedFrames>,
     Path(digest): Path<String>,
     Parameters(RestParameters { from }): Parameters<RestParameters>,
 ) -> Result<Response, ProblemResponse> {
     check_digest(&digest)?;
-    let answer = frames.answer(&digest).filter(|answer| from <= answer.len());
+    let answer = frames.answer(&digest).await?.filter(|answer| from <= answer.len());
     let answer =
         answer.ok_or_else(|| Problem::new(ProblemKind::CursorGone, "this answer is gone: send the request again"))?;
     Ok(([(CONTENT_TYPE, frame::MEDIA_TYPE)], answer.slice(from..)).into_response())
 }
 
 /// A long answer is kept for [`rest_of_answer`].
-pub(super) fn respond(frames: &Frames, answer: EncodedAnswer, reserved: Option<Reserved>) -> Response {
+pub(super) fn respond(frames: &SharedFrames, answer: EncodedAnswer, reserved: Option<Reserved>) -> Response {
     let tag = answer.digest.as_deref().map(|digest| {
-        frames.keep_encoded(digest, &answer.frame);
+        frames.local.keep_encoded(digest, &answer.frame);
         [(ETAG, format!("\"{digest}\""))]
     });
     let frame = match reserved {

@@ -29,15 +29,14 @@ use super::limits::WAITING_SELECTION_BYTES_MAX;
 use super::parts::{self, PartParameters};
 use crate::node::Node;
 use crate::shard::limits::VERSION_CHARS_MAX;
-use crate::sync::frames::{self, Frames};
-use crate::sync::{Reply, SyncService};
+use crate::sync::{Reply, SharedFrames, SyncService, frames};
 use crate::telemetry::metrics::Metrics;
 
 const SYNC: &str = "/v1/sync";
 const FRAMES: &str = "/v1/sync/frames/{digest}";
 
-pub(super) fn routes(node: Node, service: SyncService, metrics: Metrics, frames: &Frames) -> Router {
-    let frames = frames.of_route(SYNC);
+pub(super) fn routes(node: Node, service: SyncService, metrics: Metrics) -> Router {
+    let frames = service.frames(SYNC);
     Router::new()
         .route(SYNC, post(sync))
         .route(FRAMES, get(parts::rest_of_answer).with_state(frames.clone()).put(take_part))
@@ -56,7 +55,7 @@ struct Core {
     node: Node,
     service: SyncService,
     metrics: Metrics,
-    frames: Frames,
+    frames: SharedFrames,
 }
 
 async fn take_part(

@@ -280,6 +280,7 @@ impl PeerServer {
             }
             PeerCall::ProbeStore(store) => Response::probed(self.services.attachments().probe(&store).await),
             PeerCall::StalledJobs => return PeerReply::StalledJobs(node.stalled_jobs()),
+            PeerCall::Frame(call) => return PeerReply::Frame(self.services.sync.answer_frame_call(&call)),
         };
         response.into()
     }

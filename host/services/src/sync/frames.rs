@@ -17,10 +17,11 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout};
 
 use crate::env::executor::compute;
+use crate::messages::sync::{FrameAction, FrameCall, FrameSlice};
 use crate::node::Node;
 use crate::sync::limits::{
-    FRAME_HELD_BYTES_MIN, FRAME_UNUSED_MAX, FRAMES_HELD_BYTES_MAX, FRAMES_HELD_ESTIMATE, LARGE_FRAMES_MAX,
-    SLOWEST_LINE_BYTES_PER_SECOND,
+    FRAME_HELD_BYTES_MIN, FRAME_SLICE_BYTES_MAX, FRAME_UNUSED_MAX, FRAMES_HELD_BYTES_MAX, FRAMES_HELD_ESTIMATE,
+    LARGE_FRAMES_MAX, SLOWEST_LINE_BYTES_PER_SECOND,
 };
 
 /// One permit for each frame that is large after decompression. Such a frame can arrive as a few compressed bytes.
@@ -179,6 +180,29 @@ impl Frames {
 
     pub fn answer(&self, digest: &str) -> Option<Bytes> {
         self.answers.lock().get(&self.key(digest))
+    }
+
+    /// Answers another node, for any route that shares this memory.
+    pub(super) fn answer_call(&self, FrameCall { route, digest, action }: &FrameCall) -> Option<FrameSlice> {
+        let key = [route.as_str(), digest].concat();
+        let slice = |held: &[u8], length, from| {
+            let rest = held.get(from..).filter(|rest: &&[u8]| !rest.is_empty())?;
+            Some(FrameSlice { length, bytes: Bytes::copy_from_slice(&rest[..rest.len().min(FRAME_SLICE_BYTES_MAX)]) })
+        };
+        match *action {
+            FrameAction::ReadRequest { length, from } => {
+                let known = self.arriving.lock().get(&key).filter(|known| known.length == length)?;
+                slice(&known.bytes.lock(), length, from)
+            }
+            FrameAction::ReadAnswer { from } => {
+                let answer = self.answers.lock().get(&key)?;
+                slice(&answer, answer.len(), from)
+            }
+            FrameAction::ForgetRequest => {
+                self.arriving.lock().cache.remove(&key);
+                None
+            }
+        }
     }
 }
 

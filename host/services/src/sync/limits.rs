@@ -13,6 +13,10 @@ pub const FRAMES_HELD_BYTES_MAX: u64 = 64 << 20;
 pub const FRAME_UNUSED_MAX: Duration = Duration::from_mins(15);
 /// The speed that is assumed for the slowest line between an edge and the core: 8 kbit/s.
 pub const SLOWEST_LINE_BYTES_PER_SECOND: u64 = 1_000;
+/// The most bytes of a frame that a node gives to another node in one response.
+pub(super) const FRAME_SLICE_BYTES_MAX: usize = 1 << 20;
+/// How long a node waits for that response. The client gives up after a longer silence.
+pub(super) const FRAME_SLICE_TIMEOUT: Duration = Duration::from_secs(5);
 /// An unfinished frame counts as at least this many bytes, so that tiny frames cannot fill the memory with their digests.
 pub const FRAME_HELD_BYTES_MIN: usize = 1 << 10;
 /// An answer of at least this many bytes gets a digest, by which its receiver can ask for the rest after an interruption.

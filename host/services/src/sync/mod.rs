@@ -43,6 +43,7 @@ pub(crate) mod reissue;
 pub mod retention;
 mod selected;
 mod service;
+mod shared_frames;
 mod users;
 mod watchers;
 
@@ -62,6 +63,9 @@ use fan_out::SharedReads;
 pub use fan_out::{EncodedAnswer, Reply};
 use pipeline::Pipelines;
 use push::ChainId;
+use shared_frames::FramePools;
+#[doc(hidden)]
+pub use shared_frames::SharedFrames;
 use users::DemotedUsers;
 use watchers::Watchers;
 
@@ -83,6 +87,7 @@ pub struct SyncService {
     answers: &'static Memory,
     contacts: Arc<Contacts>,
     demoted: Arc<DemotedUsers>,
+    frames: Arc<FramePools>,
     pipelines: Arc<Pipelines>,
     /// Only the holder of a latch compares a batch with the watermark of that chain, or proposes a new watermark.
     chain_latches: Slots<ChainId>,
@@ -113,6 +118,7 @@ impl SyncService {
             answers,
             contacts: Arc::default(),
             demoted: Arc::default(),
+            frames: Arc::default(),
             pipelines: Arc::default(),
             chain_latches: Slots::new(1),
             watchers: Arc::default(),

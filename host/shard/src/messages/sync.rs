@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use skerry_channel::message::{Push, Pushed, Refusal, Report};
 use skerry_channel::push::joint::Findings;
@@ -22,6 +23,40 @@ pub struct Contact {
     pub read: Vec<Option<VersionId>>,
     /// What the edge said about itself.
     pub report: Option<Report>,
+}
+
+/// Asks a node about a frame that it may hold in memory (`host/services/src/sync/shared_frames.rs`). Since format 17.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FrameCall {
+    /// The path of the route that the frame belongs to.
+    pub route: String,
+    pub digest: String,
+    pub action: FrameAction,
+}
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FrameAction {
+    /// Reads from the beginning of a client's frame, which has this `length` once it is complete.
+    ReadRequest {
+        length: usize,
+        from: usize,
+    },
+    ReadAnswer {
+        from: usize,
+    },
+    /// Drops a client's frame, because it does not match its digest.
+    ForgetRequest,
+}
+
+/// Some bytes of a frame.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FrameSlice {
+    /// The length of the complete frame.
+    pub length: usize,
+    pub bytes: Bytes,
 }
 
 /// The changes of an edge's transactions in one shard (`host/services/src/sync/joint/mod.rs`).

@@ -1,9 +1,13 @@
 //! Requests about attachments.
 
 use std::path::Path;
+use std::sync::OnceLock;
+use std::time::Duration;
 
 use backon::{ExponentialBuilder, Retryable as _};
+use bytes::Bytes;
 use futures::future::BoxFuture;
+use futures::stream::{self, StreamExt as _};
 use reqwest::Method;
 use skerry_model::attachment::Attachment;
 use skerry_model::problem::{Problem, ProblemKind};
@@ -16,33 +20,98 @@ use crate::attachments::bodies::{
 };
 use crate::attachments::local::LocalFile;
 use crate::attachments::{
-    Answer, FileCall, FileEnd, FileId, FileReply, FileRequest, Naming, TRANSFERS, copy, unavailable,
+    Answer, FILE_FRAME_BYTES_MAX, FileCall, FileEnd, FileId, FileReply, FileRequest, Naming, TRANSFERS, copy,
+    unavailable,
 };
 use crate::limits::FILE_PART_TIMEOUT;
+use crate::transport::{self, Endpoint, FrameRoute, HttpRequest, Response, Transport};
 use crate::wire::media;
 
 struct RemoteFile<'a> {
     client: &'a Client,
     file: FileId,
     as_of: Option<&'a str>,
+    /// Set once a proxy has refused a whole part. Only a core takes pieces.
+    pieces: OnceLock<Transport>,
+}
+
+impl RemoteFile<'_> {
+    async fn send_whole(&self, frame: &Bytes) -> Result<Bytes, Error> {
+        let request = || Request::new(Method::POST, TRANSFERS.to_owned()).body(media::CBOR, frame.clone());
+        let send = || self.client.send(request().only_reading().timeout(FILE_PART_TIMEOUT));
+        let pauses = ExponentialBuilder::default().with_max_times(self.client.retries);
+        Ok(send.retry(pauses).when(|error| matches!(error, Error::Interrupted { .. })).await?.body)
+    }
+
+    async fn send_in_pieces(&self, frame: &Bytes) -> Answer<Bytes> {
+        let pieces = self.pieces.get_or_init(|| {
+            Transport::new(FrameRoute {
+                path: TRANSFERS,
+                bytes_max: FILE_FRAME_BYTES_MAX,
+                silence: FILE_PART_TIMEOUT,
+                resumes_max: self.client.retries,
+            })
+        });
+        let reply = async { pieces.receive(self, pieces.send(self, frame, FILE_PART_TIMEOUT).await?).await };
+        reply.await.map_err(|error| match error {
+            transport::Error::Refused(error) if is_of_kind(&error, ProblemKind::RouteNotFound) => Problem::new(
+                ProblemKind::TooLarge,
+                "a proxy refuses a body of 1 MiB, and an edge takes no smaller pieces: raise the limit of the proxy",
+            ),
+            transport::Error::Refused(error) | transport::Error::BodyRefused(error) => into_problem(error),
+            transport::Error::Broken(error) => unavailable(error),
+            transport::Error::TooLarge { max } => unavailable(format!("the reply is longer than {max} bytes")),
+            transport::Error::PartsLost => unavailable("the server loses pieces of the file"),
+        })
+    }
+
+    async fn send_frame(&self, frame: Bytes) -> Answer<Bytes> {
+        if self.pieces.get().is_none() {
+            match self.send_whole(&frame).await {
+                Err(error) if is_of_kind(&error, ProblemKind::TooLarge) => {}
+                Err(error) if is_of_kind(&error, ProblemKind::RouteNotFound) => {
+                    let detail = "the server runs a release without attachments: upgrade it";
+                    return Err(Problem::new(ProblemKind::RouteNotFound, detail));
+                }
+                sent => return sent.map_err(into_problem),
+            }
+        }
+        self.send_in_pieces(&frame).await
+    }
+}
+
+fn is_of_kind(error: &Error, kind: ProblemKind) -> bool {
+    matches!(error, Error::Problem { problem } if problem.kind == kind)
+}
+
+fn into_problem(error: Error) -> Problem {
+    if let Error::Problem { problem } = error { problem } else { unavailable(error) }
+}
+
+impl Endpoint for RemoteFile<'_> {
+    type Refusal = Error;
+
+    async fn send(&self, request: &HttpRequest, silence: Duration) -> Result<Response, transport::Error<Error>> {
+        let method = request.method.parse().expect("the transport names a valid method");
+        let body = request.body.clone().unwrap_or_default();
+        let request = Request::new(method, request.path.clone()).body(media::CBOR, body);
+        match self.client.send(request.only_reading().timeout(silence)).await {
+            Ok(answer) => Ok(Response {
+                status: answer.status.as_u16(),
+                etag: None,
+                body: stream::iter([Ok(answer.body)]).boxed(),
+            }),
+            Err(error @ Error::Interrupted { .. }) => Err(transport::Error::Broken(error.into())),
+            Err(error) if is_of_kind(&error, ProblemKind::TooLarge) => Err(transport::Error::BodyRefused(error)),
+            Err(error) => Err(transport::Error::Refused(error)),
+        }
+    }
 }
 
 impl FileEnd for RemoteFile<'_> {
     fn ask(&self, request: FileRequest) -> BoxFuture<'_, Answer<FileReply>> {
         let frame = FileCall::File { file: self.file.clone(), as_of: self.as_of.map(str::to_owned), request }.encode();
-        let request = move || Request::new(Method::POST, TRANSFERS.to_owned()).body(media::CBOR, frame.clone());
-        Box::pin(async move {
-            let send = || self.client.send(request().only_reading().timeout(FILE_PART_TIMEOUT));
-            let pauses = ExponentialBuilder::default().with_max_times(self.client.retries);
-            match send.retry(pauses).when(|error| matches!(error, Error::Interrupted { .. })).await {
-                Ok(answer) => FileReply::decode(&answer.body),
-                Err(Error::Problem { problem }) if problem.kind == ProblemKind::RouteNotFound => {
-                    Err(Problem::new(problem.kind, "the server runs a release without attachments: upgrade it"))
-                }
-                Err(Error::Problem { problem }) => Err(problem),
-                Err(error) => Err(unavailable(error)),
-            }
-        })
+        Box::pin(async move { FileReply::decode(&self.send_frame(frame).await?) })
     }
 }
 
@@ -82,7 +151,7 @@ impl Client {
 impl Client {
     #[must_use]
     pub fn file<'a>(&'a self, at: &Address, name: Attachment, as_of: Option<&'a str>) -> impl FileEnd + use<'a> {
-        RemoteFile { client: self, file: FileId { at: at.clone(), name }, as_of }
+        RemoteFile { client: self, file: FileId { at: at.clone(), name }, as_of, pieces: OnceLock::new() }
     }
 
     pub async fn attachment_store(&self) -> Result<StoreStatus, Error> {

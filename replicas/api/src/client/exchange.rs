@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{ETag, Stamp, VersionState};
 
 use super::carrier::Connection;
@@ -104,7 +105,7 @@ impl Request {
                 true => (Bytes::new(), Some(Box::new(response))),
                 false => (self.collect(node, timeout, response).await?, None),
             };
-            Answer { node: node.to_owned(), headers, body, unread }.success(status)
+            Answer { node: node.to_owned(), status, headers, body, unread }.success()
         };
         let answered = tokio::time::timeout(timeout, Box::pin(exchange)).await;
         answered.map_err(|_elapsed| Error::TimedOut { url: node.to_owned(), after: timeout, effect: self.effect })?
@@ -135,6 +136,7 @@ impl Request {
 
 pub(super) struct Answer {
     node: String,
+    pub(super) status: StatusCode,
     headers: HeaderMap,
     pub(super) body: Bytes,
     /// The response to an endless request.
@@ -142,12 +144,17 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    fn success(self, status: StatusCode) -> Result<Self, Error> {
+    fn success(self) -> Result<Self, Error> {
+        let status = self.status;
         if status.is_success() {
             return Ok(self);
         }
         match problem_in(&self.body) {
             Some(problem) => Err(Error::Problem { problem }),
+            None if status == StatusCode::PAYLOAD_TOO_LARGE => {
+                let detail = format!("a proxy at {} refuses a body of this size: raise its limit", self.node);
+                Err(Error::Problem { problem: Problem::new(ProblemKind::TooLarge, detail) })
+            }
             None => Err(self.not_understood(format!("status {status} without a problem document"))),
         }
     }

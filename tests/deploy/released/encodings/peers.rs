@@ -7,6 +7,7 @@ use skerry_channel::message::Report;
 use skerry_host::consensus::network::call::{PeerCall, TransactionSender, Undelete};
 use skerry_host::consensus::network::message::{Contact, Reply, Request, Response};
 use skerry_host::evaluate::etag;
+use skerry_host::messages::sync::{FrameAction, FrameCall};
 use skerry_host::messages::transaction::{DocumentPlan, OpenRequest, Role, TransactionRequest, Visit};
 use skerry_host::shard::keys::erasure::ErasureScope;
 use skerry_host::sync::SyncService;
@@ -80,10 +81,13 @@ fn writes() -> Vec<Case> {
 
 fn work_of_leaders() -> Vec<Case> {
     let erase = |scope| PeerCall::Erase { scope, documents: vec![document("1"), document("2")] };
+    let action = FrameAction::ReadRequest { length: 9, from: 4 };
+    let frame = FrameCall { route: "/v1/sync".to_owned(), digest: "0a".repeat(32), action };
     let mut cases = vec![
         call("no-additions", Request::ReadIndex.into()),
         call("erase/document", erase(ErasureScope::Document)),
         call("erase/history", erase(ErasureScope::History)),
+        call("frame", PeerCall::Frame(Box::new(frame))),
         call("stalled-jobs", PeerCall::StalledJobs),
         call("store", PeerCall::ProbeStore(Box::new(file_store()))),
     ];

@@ -12,7 +12,7 @@ use skerry_model::transaction::TransactionId;
 use super::message::{Request, Response};
 use crate::messages::link::LinkRequest;
 use crate::messages::maintenance::StalledJob;
-use crate::messages::sync::PartStep;
+use crate::messages::sync::{FrameCall, FrameSlice, PartStep};
 use crate::messages::transaction::{OpenRequest, TransactionRequest};
 use crate::shard::DocumentId;
 use crate::shard::catalog::attachments::FileStore;
@@ -43,12 +43,16 @@ pub enum PeerCall {
     ProbeStore(Box<FileStore>),
     /// Asks any node for its maintenance jobs that wait or fail.
     StalledJobs,
+    /// Asks any node about a frame that a client sends or receives in several requests.
+    Frame(Box<FrameCall>),
 }
 
 #[derive(Debug)]
 pub enum PeerReply {
     Base(Response),
     StalledJobs(Vec<StalledJob>),
+    /// `None` if the node has none of the wanted bytes.
+    Frame(Option<FrameSlice>),
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -93,7 +97,7 @@ impl PeerCall {
             Self::Transaction { request, .. } => urgent(request.may_be_repeated()),
             Self::Write { .. } | Self::Undelete { .. } | Self::Open { .. } | Self::ChangeCatalog { .. } => ONCE,
             Self::Log(_) | Self::Erase { .. } => urgent(true),
-            Self::ProbeStore(_) | Self::StalledJobs => REPEATED,
+            Self::ProbeStore(_) | Self::StalledJobs | Self::Frame(_) => REPEATED,
         }
     }
 }

@@ -7,6 +7,7 @@
 //! | `Undelete` | [`Request::ReadIndex`] | [`Response::Written`] |
 //! | `ProbeStore` | [`Request::ReadIndex`] | [`Response::Audited`] |
 //! | `StalledJobs` | [`Request::Health`] | [`Response::Failed`] with an addition. An older node responds with its health |
+//! | `Frame` | [`Request::ReadIndex`] | [`Response::Failed`] with an addition |
 
 use std::io;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use super::hello::refusal_of_removed;
 use super::message::{Request, Response};
 use super::wire;
 use crate::messages::maintenance::StalledJob;
+use crate::messages::sync::{FrameCall, FrameSlice};
 use crate::shard::DocumentId;
 use crate::shard::catalog::attachments::FileStore;
 use crate::shard::catalog::change::SettingStep;
@@ -68,6 +70,8 @@ struct Additions {
     undelete: Option<Box<Undelete>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     decider: Option<Decider>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    frame: Option<Box<FrameCall>>,
 }
 
 /// Without an addition, it has the bytes of a [`Reply`](super::message::Reply).
@@ -82,6 +86,7 @@ pub(super) struct ReplyFrame {
 #[derive(Serialize, Deserialize)]
 enum ReplyAddition {
     StalledJobs(Vec<StalledJob>),
+    Frame(Option<FrameSlice>),
 }
 
 impl Additions {
@@ -147,6 +152,8 @@ impl Additions {
                     PeerCall::Undelete { authority: Authority::decode(self.writer.take(), self.take_scope()), request }
                 } else if let Some(store) = self.store.take() {
                     PeerCall::ProbeStore(store)
+                } else if let Some(frame) = self.frame.take() {
+                    PeerCall::Frame(frame)
                 } else {
                     PeerCall::Base(Request::ReadIndex)
                 }
@@ -212,6 +219,10 @@ impl Additions {
                 self.stalled_jobs = true;
                 Request::Health
             }
+            PeerCall::Frame(frame) => {
+                self.frame = Some(frame);
+                Request::ReadIndex
+            }
         }
     }
 }
@@ -248,6 +259,7 @@ impl ReplyFrame {
             PeerReply::StalledJobs(jobs) => {
                 Self { id, response: carrier(), with: Some(ReplyAddition::StalledJobs(jobs)) }
             }
+            PeerReply::Frame(slice) => Self { id, response: carrier(), with: Some(ReplyAddition::Frame(slice)) },
         }
     }
 
@@ -264,6 +276,7 @@ impl ReplyFrame {
     pub(super) fn into_reply(self) -> PeerReply {
         match self.with {
             Some(ReplyAddition::StalledJobs(jobs)) => PeerReply::StalledJobs(jobs),
+            Some(ReplyAddition::Frame(slice)) => PeerReply::Frame(slice),
             None => PeerReply::Base(self.response),
         }
     }
@@ -279,7 +292,7 @@ impl PeerReply {
     pub fn into_released(self) -> Response {
         match self {
             Self::Base(response) => response,
-            Self::StalledJobs(_) => carrier(),
+            Self::StalledJobs(_) | Self::Frame(_) => carrier(),
         }
     }
 }

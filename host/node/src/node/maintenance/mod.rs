@@ -183,7 +183,7 @@ impl Node {
         let ask = |node| async move {
             match self.0.peers.ask(node, Lane::Bulk, ShardId::new(0), PeerCall::StalledJobs, PING_TIMEOUT).await {
                 Ok(PeerReply::StalledJobs(jobs)) => Some((node, jobs)),
-                Ok(PeerReply::Base(_)) | Err(_) => None,
+                Ok(PeerReply::Base(_) | PeerReply::Frame(_)) | Err(_) => None,
             }
         };
         let answers = join_all(others.map(ask)).await;

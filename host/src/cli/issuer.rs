@@ -28,7 +28,8 @@ pub(super) enum Issuer {
         /// The claim `aud` must contain this. Without it, --require must name client_id, azp, cid or appid
         #[arg(long, required_unless_present = "require")]
         audience: Option<String>,
-        /// A claim that each token must have. Of several values for one claim, one is enough
+        /// A claim that each token must have. Of several values for one claim, one is enough. The claims scope and scp must
+        /// contain the value among their words
         #[arg(long, value_name = "CLAIM=VALUE")]
         require: Vec<Requirement>,
         /// A right of each user. Its prefix, its selector and the name after role: can contain claims in braces. Repeat the

@@ -120,6 +120,25 @@ fn required_claims_take_the_place_of_an_audience_and_are_explained() {
 }
 
 #[test]
+fn one_of_several_required_scopes_is_enough() {
+    for claim in ["scope", "scp"] {
+        let (core, provider) = start(1, &["--require", &format!("{claim}=sync"), "--require", &format!("{claim}=all")]);
+        for (scopes, status) in [
+            (json!("openid profile sync"), 200),
+            (json!("all"), 200),
+            (json!(["openid", "sync"]), 200),
+            (json!("openid sync.read"), 401),
+            (json!(["openid sync"]), 401),
+            (json!(null), 401),
+        ] {
+            assert_eq!(core.ask("GET", OWN, Some(&provider.token(json!({ claim: scopes })))).0, status, "{scopes}");
+        }
+    }
+    let (core, provider) = start(1, &["--require", "team=red"]);
+    refuses(&core, OWN, &provider.token(json!({ "team": "not red" })), 401, "its claim team");
+}
+
+#[test]
 fn a_restore_keeps_later_revocations() {
     let (mut core, _provider) = start(1, &[]);
     let archive = format!("file://{}", core.cluster.folder().join("archive").display());

@@ -15,6 +15,9 @@ use skerry_query::{Selector, ValueType};
 
 use crate::access::limits::CLAIM_BYTES_MAX;
 
+/// Claims that list scopes in one string, separated by spaces (RFC 8693, section 4.2).
+const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
+
 /// The start of a value from a stranger, for an error.
 pub(super) fn shown(value: &Value) -> String {
     value.to_string().chars().take(120).collect()
@@ -71,7 +74,9 @@ pub(super) fn check_requirements(may: &Rights, claims: &Value) -> Result<(), Str
         let (name, wanted) = (&of_claim[0].claim, Vec::from_iter(of_claim.iter().map(|it| &*it.value)));
         let found = claim(claims, name).unwrap_or(&Value::Null);
         let written = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        if !values(found).iter().any(|value| wanted.contains(&&*written(value))) {
+        let scopes = found.as_str().filter(|_| SCOPE_CLAIMS.contains(&&**name)).unwrap_or_default();
+        let has_scope = scopes.split_whitespace().any(|scope| wanted.contains(&scope));
+        if !has_scope && !values(found).iter().any(|value| wanted.contains(&&*written(value))) {
             return Err(format!("its claim {name} is {}, but must be {}", shown(found), wanted.join(" or ")));
         }
     }

@@ -189,8 +189,10 @@ impl Edge {
             core.recall(known);
         }
         let (reader, stored_files) = (replica.reader(), replica.stored_files()?);
+        let activity = Arc::new(sync::Activity::default());
+        activity.missing_plugin.send_replace(replica.describe_missing_plugin());
         let owner = Owner::start(replica, runs).map_err(OpenError::Thread)?;
-        let (line, activity) = (Arc::new(LineSpeed::new(memory.bytes())), Arc::default());
+        let line = Arc::new(LineSpeed::new(memory.bytes()));
         let scheduler = Scheduler::start(owner.clone(), reader.clone());
         let exchange = Exchange {
             owner: owner.clone(),
@@ -358,12 +360,14 @@ impl Edge {
         let is_offline = !*self.online.borrow();
         let link = if is_offline { LinkState::down(&sync::Error::Offline) } else { self.link.borrow().clone() };
         let Counts { incarnation, documents, unsent, stranded, copied, to_copy, divergences, withheld, .. } = counts;
+        let activity = &self.exchange.activity;
+        let errors = [link.error.or_else(|| activity.delay.borrow().clone()), activity.missing_plugin.borrow().clone()];
         SyncStatus {
             replica: self.reader.known().replica.to_string(),
             incarnation,
             core: self.exchange.core.url(),
             connected: link.connected,
-            error: link.error.or_else(|| self.exchange.activity.delay.borrow().clone()),
+            error: errors.into_iter().flatten().reduce(|first, second| format!("{first}; {second}")),
             documents,
             unsent,
             stranded,
@@ -377,20 +381,22 @@ impl Edge {
     /// Yields the state of the sync at once, and again whenever it has changed. Ends when the edge stops.
     #[must_use]
     pub fn watch_status(&self) -> BoxStream<'static, SyncStatus> {
-        let sources = (self.owner.counts(), self.link.subscribe(), self.exchange.activity.delay.subscribe());
+        let sync::Activity { delay, missing_plugin, .. } = &*self.exchange.activity;
+        let sources = (self.owner.counts(), self.link.subscribe(), delay.subscribe(), missing_plugin.subscribe());
         let statuses = stream::unfold((self.clone(), sources, None), |(edge, mut sources, last)| async move {
             loop {
                 let status = edge.status();
                 if last.as_ref() != Some(&status) {
                     return Some((status.clone(), (edge, sources, Some(status))));
                 }
-                let (counts, link, delay) = &mut sources;
+                let (counts, link, delay, missing_plugin) = &mut sources;
                 tokio::select! {
                     biased;
                     () = edge.owner.stopped().cancelled() => return None,
                     _ = counts.changed() => {}
                     _ = link.changed() => {}
                     _ = delay.changed() => {}
+                    _ = missing_plugin.changed() => {}
                 }
             }
         });

@@ -148,6 +148,8 @@ pub(crate) struct Activity {
     reporting: Semaphore,
     /// Why the core has held back new data in its last answer.
     pub(crate) delay: watch::Sender<Option<String>>,
+    /// Which plugin the edge lacks. It is set once a download has failed, or cannot begin for lack of a connection.
+    pub(crate) missing_plugin: watch::Sender<Option<String>>,
     /// The moves of which the replica has been told.
     moved: Mutex<Vec<(Option<Nonce>, u32)>>,
 }
@@ -163,6 +165,7 @@ impl Default for Activity {
             streaming: Semaphore::new(1),
             reporting: Semaphore::new(1),
             delay,
+            missing_plugin: watch::Sender::default(),
             moved,
         }
     }
@@ -364,10 +367,17 @@ impl Exchange {
     }
 
     async fn fetch(&self, missing: Vec<(PluginName, PluginDigest)>) -> Result<(), Error> {
+        let mut failure = None;
         for (name, digest) in missing {
             if let Err(reason) = self.fetch_component(&name, digest).await? {
                 tracing::warn!(plugin = %name, %digest, reason, "a plugin could not be fetched");
+                failure = Some(reason);
             }
+        }
+        if failure.is_some() || self.activity.missing_plugin.borrow().is_some() {
+            let missing = self.owner.run(|replica| Ok(replica.describe_missing_plugin())).await?;
+            let described = missing.zip(failure).map(|(missing, reason)| format!("{missing}: {reason}"));
+            self.activity.missing_plugin.send_replace(described);
         }
         Ok(())
     }

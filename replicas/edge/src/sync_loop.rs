@@ -93,11 +93,10 @@ impl SyncLoop {
             // Batches whose answers have not arrived are sent again.
             let forget = self.exchange.owner.run(|replica| {
                 replica.connection_lost();
-                Ok(())
+                Ok(replica.describe_missing_plugin())
             });
-            if forget.await.is_err() {
-                return;
-            }
+            let Ok(missing_plugin) = forget.await else { return };
+            self.exchange.activity.missing_plugin.send_replace(missing_plugin);
             let Some(error) = ended else { continue };
             // The pauses start short again only after a longer connection. Otherwise a core that fails after each hello
             // would be asked again at once, forever.

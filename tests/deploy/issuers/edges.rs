@@ -37,7 +37,7 @@ fn await_sync(edge: &blocking::Edge) {
     assert_eq!(status.stranded, 0);
 }
 
-fn await_error(edge: &blocking::Edge, cause: &str) {
+pub(super) fn await_error(edge: &blocking::Edge, cause: &str) {
     until(cause, || edge.inner().status().error.filter(|error| error.contains(cause)));
 }
 

@@ -3,6 +3,7 @@
 mod decisions;
 mod edges;
 mod late_writes;
+mod missing_rule;
 pub(crate) mod provider;
 mod refused;
 pub(crate) mod rules;

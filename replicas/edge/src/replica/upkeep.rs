@@ -102,6 +102,17 @@ impl Replica {
         missing.into_iter().collect()
     }
 
+    /// Says what the subscription cannot do for lack of a plugin. `None` if it has all its plugins.
+    pub(crate) fn describe_missing_plugin(&self) -> Option<String> {
+        let is_missing = |digest: PluginDigest| !self.components.contains(&digest) && self.known.runs(digest);
+        if let Some(rule) = self.known.rules().iter().find(|rule| is_missing(rule.digest)) {
+            let collection = &rule.collection;
+            return Some(format!("the write rule of {collection} is not downloaded, so only the core checks writes"));
+        }
+        let (name, _) = self.known.plugins().find(|(_, digest)| is_missing(*digest))?;
+        Some(format!("the plugin {name} is not downloaded, so this edge cannot run it"))
+    }
+
     /// The missing plugins with which a newer catalog replaces stored ones. They are fetched before that catalog is
     /// taken, so that the edge can write with the old versions until it has the new ones.
     #[must_use]

@@ -87,6 +87,26 @@ impl Guarded {
         format!("?ticket={}", answer["ticket"].as_str().unwrap())
     }
 
+    /// Returns the URL of the archive.
+    pub(crate) fn start_archive(&self) -> String {
+        let archive = format!("file://{}", self.cluster.folder().join("archive").display());
+        self.operator(&["backup", "archive", &archive]).unwrap();
+        archive
+    }
+
+    /// Replaces the folder of the only node by a restore to a moment.
+    pub(crate) fn restore_from(&mut self, archive: &str, moment: &str) {
+        let data = self.cluster.data(0);
+        let [_, http, _, node] = self.cluster.address(0);
+        self.restart(|| {
+            std::fs::remove_dir_all(&data).unwrap();
+            let mut restore = Command::new(BINARIES.skerry);
+            restore.args(["restore", "--from", archive, "--at", moment, "--node-addr", &node, "--data"]).arg(&data);
+            let restored = restore.args(["--http", http.trim_start_matches("http://")]).output().unwrap();
+            assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
+        });
+    }
+
     /// Copies the folder of the only node.
     pub(crate) fn back_up(&mut self) {
         let data = self.cluster.data(0);

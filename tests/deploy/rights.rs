@@ -65,6 +65,9 @@ GET    /v1/issuers                                      admin
 GET    /v1/issuers/none                                 admin
 PUT    /v1/issuers/none                                 admin
 DELETE /v1/issuers/none                                 admin
+GET    /v1/blocked-users                                admin
+PUT    /v1/blocked-users/none:ann                       admin
+DELETE /v1/blocked-users/none:ann                       admin
 GET    /v1/cluster/hot                                  admin
 GET    /v1/cluster/maintenance                          monitor
 GET    /v1/cluster/clock                                monitor

@@ -25,6 +25,7 @@ mod schema;
 mod serve;
 mod stranded;
 mod token;
+mod user;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -53,7 +54,7 @@ const GROUPS: [Group; 7] = [
     ("collections and conflicts", &["collection", "schema", "index", "plugin", "conflicts", "stranded"]),
     ("clusters", &["dev", "serve", "status", "console", "cluster", "replica", "attachments", "bench"]),
     ("backups and recovery", &["backup", "restore-point", "restore", "recover"]),
-    ("access", &["token", "issuer", "audit"]),
+    ("access", &["token", "issuer", "user", "audit"]),
     ("the shell", &["completions", "manual"]),
 ];
 
@@ -141,7 +142,7 @@ enum Command {
     /// Show the state of the cluster; add, replace, drain and remove nodes
     #[command(subcommand, after_help = "Example:\n  skerry cluster status")]
     Cluster(cluster::Cluster),
-    /// List all nodes, edges and linked clusters; link, pause, compare and remove them; block the key of an edge
+    /// List all nodes, edges and linked clusters; link, pause, compare and remove them; block an edge
     #[command(subcommand, after_help = "Example:\n  skerry replica list")]
     Replica(replica::Replica),
     /// Apply or discard the refused work of edges, and what linked clusters could not merge. An edge has `skerry-edge stranded`
@@ -153,6 +154,9 @@ enum Command {
     /// Add, list and remove identity providers, with whose tokens users sign in
     #[command(subcommand, after_help = "Example:\n  skerry issuer list")]
     Issuer(issuer::Issuer),
+    /// Block and unblock a user who signs in at an identity provider
+    #[command(subcommand, after_help = "Example:\n  skerry user block app:ann")]
+    User(user::User),
     /// Show who has changed the cluster, its collections, plugins, tokens or edges
     #[command(after_help = "Example:\n  skerry audit --limit 20")]
     Audit {
@@ -346,6 +350,7 @@ async fn dispatch(command: Command, remote: &Remote) -> Result<(), Error> {
         Command::RestorePoint(command) => command.run(&client()?, output).await?,
         Command::Restore(restore) => restore.run(&client()?, output).await?,
         Command::Issuer(command) => command.run(&client()?, output).await?,
+        Command::User(command) => command.run(&client()?, output).await?,
         Command::Token(command) => command.run(remote, &client()?, output).await?,
         Command::Audit { limit } => {
             let text = |audit: &Audit| {

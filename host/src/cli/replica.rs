@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use skerry_api::bodies::{self, HeldDocument, NewLink, ReplicaKind};
-use skerry_api::cli::{self, Output, Table, TokenFile, patiently, text_in, utc};
+use skerry_api::cli::{self, Output, Table, TokenFile, patiently, plain, shell_word, text_in, utc};
 use skerry_api::client::{Client, ReplicaCommand};
 use skerry_api::selectors::{AllReplicas, WithSelectors};
 use skerry_model::Origin;
@@ -79,13 +79,13 @@ pub(super) enum Replica {
         /// Name of the cluster
         name: Origin,
     },
-    /// Refuse the key of an edge from now on, for example because the device was stolen
+    /// Refuse an edge from now on, for example because the device was stolen
     #[command(after_help = "Example:\n  skerry replica block shop-1")]
     Block {
         /// Name of the edge
         name: Origin,
     },
-    /// Accept the key of a blocked edge again. It then sends what it has written meanwhile
+    /// Admit a blocked edge again. It then sends what it has written meanwhile
     #[command(after_help = "Example:\n  skerry replica unblock shop-1")]
     Unblock {
         /// Name of the edge
@@ -138,11 +138,7 @@ impl Replica {
                 ReplicaCommand::Recopy,
                 format!("{name} gets a fresh copy: `skerry replica show {name}` says when it is current"),
             ),
-            Self::Block { name } => (
-                name,
-                ReplicaCommand::Block,
-                format!("blocked {name}: `skerry replica unblock {name}` admits it again"),
-            ),
+            Self::Block { name } => return block(client, output, name).await,
             Self::Unblock { name } => (name, ReplicaCommand::Unblock, format!("unblocked {name}")),
         };
         patiently("changing", client.steer_replica(name, command)).await?;
@@ -157,6 +153,19 @@ fn resumed(bodies::Replica { name, kind, state, .. }: &bodies::Replica) -> Strin
     } else {
         format!("resumed {name}")
     }
+}
+
+async fn block(client: &Client, output: Output, name: &Origin) -> Result<(), cli::Error> {
+    let edge = patiently("changing", client.block_edge(name)).await?;
+    output.line(&format!("blocked {name}: `skerry replica unblock {name}` admits it again"))?;
+    if edge.enrolled.is_none() {
+        let remedy = edge.user.as_ref().map_or_else(
+            || "revoke it with `skerry token revoke`".to_owned(),
+            |user| format!("block its user with `skerry user block {}`", shell_word(user)),
+        );
+        output.warn(&format!("the token on {name} still works, also under another name: {remedy}"));
+    }
+    Ok(())
 }
 
 async fn remove(client: &Client, output: Output, name: &Origin, home: Option<&Origin>) -> Result<(), cli::Error> {
@@ -226,6 +235,7 @@ fn table(replicas: &[WithSelectors<bodies::Replica>]) -> Table {
         "DOCUMENTS",
         "VERSION",
         "APP",
+        "USER",
     ]);
     for replica in replicas {
         let counted = |changes| if changes == 1 { "1 change".to_owned() } else { format!("{changes} changes") };
@@ -247,6 +257,7 @@ fn table(replicas: &[WithSelectors<bodies::Replica>]) -> Table {
             &or_dash(report.map(|report| report.documents)),
             &or_dash(report.map(|report| &report.version).or(replica.release.as_ref())),
             &or_dash(replica.app.as_ref()),
+            &or_dash(replica.user.as_deref().map(plain)),
         ]);
     }
     table

@@ -404,7 +404,8 @@ impl Tenure {
         if !self.0.principals.is_revoked(&self.0.principal)? {
             return Ok(());
         }
-        let detail = "the token has expired, or its issuer or key has changed: get a new one from the provider";
+        let detail = "the token has expired, its issuer or key has changed, or its user is blocked: get a new one from \
+                      the provider";
         Err(self.0.principal.user().map_or_else(unknown_token, |_| Problem::new(ProblemKind::Unauthenticated, detail)))
     }
 }

@@ -311,7 +311,7 @@ pub struct Replica {
     /// What an edge may do, if it was enrolled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub may: Option<Vec<Right>>,
-    /// Whether the core refuses the key of an edge.
+    /// Whether the core refuses an edge.
     pub blocked: bool,
     /// When a node last heard of it, in milliseconds since 1970. `None` if no node remembers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -390,7 +390,7 @@ pub enum ReplicaState {
     Holding,
     /// An operator has paused the replication. A paused node only gives up leadership.
     Paused,
-    /// The core refuses its key.
+    /// The core refuses the edge.
     Blocked,
 }
 

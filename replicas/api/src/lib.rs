@@ -97,6 +97,9 @@ pub mod transport;
 #[doc(hidden)]
 pub mod undelete;
 #[cfg(feature = "http")]
+#[doc(hidden)]
+pub mod users;
+#[cfg(feature = "http")]
 pub mod wait;
 #[cfg(feature = "http")]
 pub mod websocket;

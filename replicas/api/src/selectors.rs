@@ -34,13 +34,16 @@ pub struct WithSelectors<T> {
     /// Only for an edge: the name and version of its application.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app: Option<String>,
+    /// Only for an edge: the user who has signed in there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
 }
 
 impl<T> WithSelectors<T> {
     pub fn new(plain: T, rights: &Rights) -> Self {
         let selected = rights.list().iter().filter(|right| right.is_selected()).cloned().collect();
         let roles = rights.list().iter().filter_map(AnyRight::role).map(str::to_owned).collect();
-        Self { app: None, plain, selected, roles, require: rights.requirements().to_vec() }
+        Self { app: None, user: None, plain, selected, roles, require: rights.requirements().to_vec() }
     }
 
     /// All rights, for people.

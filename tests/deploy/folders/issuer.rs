@@ -12,6 +12,8 @@ use crate::issuers::provider::Provider;
 const FORMAT_MIN: u16 = 14;
 /// The first one that has selectors and required claims.
 const SELECTORS_FORMAT: u16 = 16;
+/// The first one that has blocked users.
+const BLOCKS_FORMAT: u16 = 17;
 
 fn put(core: &Guarded, key: &str, token: &str) -> Value {
     core.send(core.request("PUT", &document("", "items", key), Some(token)).json(&json!({ "done": true })))
@@ -41,6 +43,16 @@ fn users_sign_in_with_the_stored_keys_and_rights() {
     }
 }
 
+#[test]
+fn a_blocked_user_stays_blocked() {
+    for folder in unpacked(&[&format!("issuer-{BLOCKS_FORMAT}")]) {
+        let options = [&KEEP_EVERYTHING[..], &["--http-plain"]].concat();
+        let core = Guarded::as_it_is(Cluster::start_in(folder, programs(), 1, 2, &options), Trust::Nobody);
+        let listed: Value = core.operator(&["user", "list", "--json"]).unwrap().parse().unwrap();
+        assert_eq!(listed["users"][0]["name"], "app:bob");
+    }
+}
+
 pub(super) fn make(binaries: Binaries, format: &str) {
     if format.parse::<u16>().unwrap() < FORMAT_MIN {
         return;
@@ -55,6 +67,9 @@ pub(super) fn make(binaries: Binaries, format: &str) {
     )
     .unwrap();
     until("the user's write", || put(&core, "ann%2Fold", &provider.token(json!({})))["etag"].as_str().map(drop));
+    if format.parse::<u16>().unwrap() >= BLOCKS_FORMAT {
+        core.operator(&["user", "block", "app:bob"]).unwrap();
+    }
     assert!(core.cluster.node(0).stop());
     pack(core.cluster.folder(), &format!("issuer-{format}"));
 }

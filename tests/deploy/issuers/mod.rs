@@ -1,5 +1,6 @@
 //! Users who sign in at an identity provider.
 
+mod blocks;
 mod decisions;
 mod edges;
 mod late_writes;
@@ -142,21 +143,13 @@ fn one_of_several_required_scopes_is_enough() {
 #[test]
 fn a_restore_keeps_later_revocations() {
     let (mut core, _provider) = start(1, &[]);
-    let archive = format!("file://{}", core.cluster.folder().join("archive").display());
-    core.operator(&["backup", "archive", &archive]).unwrap();
+    let archive = core.start_archive();
     let tokens = ["leaver", "colleague"].map(|name| core.token(name, "write"));
     until("the first backup", || core.operator(&["restore-point", "create", "good"]).ok());
     core.operator(&["token", "revoke", "leaver"]).unwrap();
     core.operator(&["issuer", "remove", "app"]).unwrap();
     core.operator(&["restore-point", "create", "late"]).unwrap();
-    let (data, [_, http, _, node]) = (core.cluster.data(0), core.cluster.address(0));
-    core.restart(|| {
-        std::fs::remove_dir_all(&data).unwrap();
-        let mut restore = Command::new(BINARIES.skerry);
-        restore.args(["restore", "--from", &archive, "--at", "good", "--node-addr", &node, "--data"]).arg(&data);
-        let restored = restore.args(["--http", http.trim_start_matches("http://")]).output().unwrap();
-        assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
-    });
+    core.restore_from(&archive, "good");
     assert_eq!(tokens.map(|token| core.ask("GET", OWN, Some(&token)).0), [401, 200]);
     assert!(!core.operator(&["issuer", "list"]).unwrap().contains("app"));
 }

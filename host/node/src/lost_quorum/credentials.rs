@@ -1,27 +1,31 @@
-//! Who has access to a cluster after its recovery. The folder may lack the latest changes: a token that was revoked, or an
-//! edge that was blocked, after its last record has access again, unless an archive knows of that.
+//! Who has access to a cluster after its recovery. The folder may lack the latest changes: a token that was revoked, or a
+//! user or an edge that was blocked, after its last record has access again, unless an archive knows of that.
 
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 
+use bytes::Bytes;
 use serde::Serialize;
 use skerry_channel::token::TokenId;
 use skerry_model::{Origin, Secret, TokenName};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore, Row};
 
 use super::Error;
+use crate::shard::keys::block::{self, Block};
 use crate::shard::keys::edge::{self, StoredEdge};
 use crate::shard::keys::issuers::{self, Issuers};
 use crate::shard::keys::token::{self, StoredToken};
-use crate::shard::log_effect::CredentialChange;
+use crate::shard::log_effect::{CredentialChange, LogEffect, RepeatableEffect};
 use crate::shard::record::{Effect, TokenUse};
 
-/// The tokens, edges and issuers of shard 0. Other shards have none.
+/// The tokens, edges, issuers and blocks of shard 0. Other shards have none.
 #[derive(Debug, Clone, Default)]
 pub struct Credentials {
     tokens: BTreeMap<TokenId, StoredToken>,
     edges: BTreeMap<Origin, StoredEdge>,
     issuers: Issuers,
+    /// By the keys of their rows.
+    blocks: BTreeMap<Bytes, Block>,
 }
 
 /// What one timeline of an archive says about access after the moment of a restore.
@@ -32,7 +36,7 @@ pub struct LaterAccess {
     /// In the newest base backup. `None` if that is not after the moment.
     pub base: Option<Credentials>,
     /// The effects after the base backup, or else after the moment.
-    pub effects: Vec<Effect>,
+    pub effects: Vec<LogEffect>,
 }
 
 /// The tokens, edges and issuers with access. Those who run the nodes always have it too.
@@ -47,7 +51,7 @@ pub struct AccessList {
 impl Credentials {
     pub(super) fn read(rows: &dyn OrderedStore) -> Result<Self, Error> {
         let mut credentials = Self::default();
-        for range in [token::all(), edge::all(), KeyRange::prefix(issuers::key())] {
+        for range in [token::all(), edge::all(), KeyRange::prefix(issuers::key()), block::all()] {
             credentials.add_rows(&rows.scan(&range, Limit::rows(usize::MAX), Direction::Forward)?)?;
         }
         Ok(credentials)
@@ -58,7 +62,9 @@ impl Credentials {
     /// # Errors
     /// If a row cannot be decoded.
     pub fn add_rows(&mut self, rows: &[Row]) -> Result<(), Error> {
-        let (tokens, edges) = (token::all(), edge::all());
+        let tokens = token::all();
+        let edges = edge::all();
+        let blocks = block::all();
         let is_in = |range: &KeyRange, key: &[u8]| RangeBounds::<[u8]>::contains(&range.bounds(), key);
         for (key, row) in rows {
             if is_in(&tokens, key) {
@@ -67,6 +73,8 @@ impl Credentials {
                 self.edges.insert(edge::decode_key(key)?, edge::decode(row)?);
             } else if *key == issuers::key() {
                 self.issuers = issuers::decode(Some(row))?;
+            } else if is_in(&blocks, key) {
+                self.blocks.insert(key.clone(), block::decode(row)?);
             }
         }
         Ok(())
@@ -74,16 +82,16 @@ impl Credentials {
 
     /// Whether an effect can change credentials.
     #[must_use]
-    pub const fn depend_on(effect: &Effect) -> bool {
+    pub fn depend_on(effect: &LogEffect) -> bool {
         !matches!(effect.traits().credentials, CredentialChange::Unchanged)
     }
 
-    /// Effects that take away the access that has ended later: revoked tokens, removed issuers, and blocked or replaced keys.
+    /// Effects that take away the access that has ended later: revoked tokens, removed issuers, blocks, and replaced keys.
     pub(super) fn revoke_ended(
         &self,
         LaterAccess { first, base, effects }: &LaterAccess,
         restored: &Self,
-    ) -> Vec<Effect> {
+    ) -> Vec<LogEffect> {
         let (first, mut last) = (first.as_ref().unwrap_or(restored), base.as_ref().unwrap_or(restored).clone());
         effects.iter().for_each(|effect| last.apply(effect));
         let revoked = self.tokens.keys().filter(|id| first.tokens.contains_key(id) && !last.tokens.contains_key(id));
@@ -101,11 +109,29 @@ impl Credentials {
         kept.by_name
             .retain(|name, _| !first.issuers.by_name.contains_key(name) || last.issuers.by_name.contains_key(name));
         let removed = (kept.by_name != self.issuers.by_name).then_some(Effect::Issuers(kept));
-        revoked.chain(blocked).chain(removed).collect()
+        let renewed = last.blocks.iter().filter(|(_, later)| later.is_in_force()).filter_map(|(key, later)| {
+            let known = self.blocks.get(key);
+            let block = Block { revision: Block::next_revision(known), ..later.clone() };
+            (!known.is_some_and(Block::is_in_force)).then(|| RepeatableEffect::Block(block).into())
+        });
+        revoked.chain(blocked).chain(removed).map(LogEffect::from).chain(renewed).collect()
     }
 
     /// Applies an effect as `apply` does (`host/shard/src/shard/apply.rs`). Effects about other things change nothing.
-    pub(super) fn apply(&mut self, effect: &Effect) {
+    pub(super) fn apply(&mut self, effect: &LogEffect) {
+        match effect {
+            LogEffect::Base(effect) => self.apply_base(effect),
+            LogEffect::Repeatable(RepeatableEffect::Block(next)) => {
+                let key = block::key(&next.subject);
+                if next.replaces(self.blocks.get(&key)) {
+                    self.blocks.insert(key, next.clone());
+                }
+            }
+            LogEffect::Repeatable(_) | LogEffect::Setting(..) => {}
+        }
+    }
+
+    fn apply_base(&mut self, effect: &Effect) {
         match effect {
             Effect::Token { id, token: Some(new) } => {
                 self.tokens.entry(*id).or_insert_with(|| (**new).clone());

@@ -107,8 +107,9 @@ pub(super) fn plan(survivor: &Survivor, timeline: Timeline, given: &Given<'_>) -
         steps.push(CatalogStep::Links(LinkStep::Restored { cluster, timeline, pauses }));
     }
     let credentials = &catalog.reached.credentials;
-    let mut revocations =
+    let chosen =
         secret.map_or_else(|| credentials.revoke_enrolment_tokens(), |secret| credentials.revoke_non_admins(secret));
+    let mut revocations = Vec::from_iter(chosen.into_iter().map(LogEffect::from));
     let mut remaining = credentials.clone();
     revocations.iter().for_each(|effect| remaining.apply(effect));
     for timeline in &inheritance.later_access {
@@ -121,7 +122,7 @@ pub(super) fn plan(survivor: &Survivor, timeline: Timeline, given: &Given<'_>) -
     let descent = if is_new(catalog) { descent(survivor, &reached, &sole, given) } else { Vec::new() };
     let steps = ahead.into_iter().chain(steps.into_iter().map(CatalogChange::from)).chain(descent);
     let steps = versions.zip(steps).map(|(version, step)| step.into_effect(version));
-    let mut catalog_effects: Vec<_> = steps.chain(revocations.into_iter().map(LogEffect::from)).collect();
+    let mut catalog_effects: Vec<_> = steps.chain(revocations).collect();
     let restored = ClockEvent::Restored { now_ms: given.now_ms, last_ms: given.last.millis() };
     catalog_effects.extend(is_new(catalog).then(|| RepeatableEffect::Clock(restored).into()));
     let mut endings = BTreeMap::new();

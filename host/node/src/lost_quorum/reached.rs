@@ -62,9 +62,7 @@ impl LogEnd {
                 let record = LogRecord::decode(&command)?;
                 let before = self.scn;
                 self.scn = Scn::assign(before, record.proposed)?;
-                if let LogEffect::Base(effect) = &record.effect {
-                    self.credentials.apply(effect);
-                }
+                self.credentials.apply(&record.effect);
                 if let LogEffect::Base(Effect::Found { cluster, timeline }) = record.effect {
                     self.line = Some((cluster, timeline));
                     self.before_line = Some(before);

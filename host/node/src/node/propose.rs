@@ -54,7 +54,7 @@ use crate::consensus::state_machine::StateMachine;
 use crate::evaluate::limits::RECORD_BYTES_MAX;
 use crate::fusion::slots::Touched;
 use crate::node::limits::{IN_FLIGHT_PATIENCE, IN_TOUCH, PROPOSAL_TIMEOUT, READ_TIMEOUT};
-use crate::shard::log_effect::{Admission, Invalidation, LogEffect, LogRecord, RepeatableEffect};
+use crate::shard::log_effect::{Admission, CredentialChange, Invalidation, LogEffect, LogRecord, RepeatableEffect};
 use crate::shard::raft::{Command, LeaderTerm, Raft};
 use crate::shard::record::{Applied, Effect};
 
@@ -166,8 +166,12 @@ impl Node {
     #[doc(hidden)]
     pub async fn log_here(&self, shard: &Shard, effect: RepeatableEffect) -> Result<u64, Refused> {
         self.ensure_leads(shard).await?;
-        self.check_archive(shard)?;
-        match self.propose_effect(shard, effect.into()).await? {
+        let effect = LogEffect::from(effect);
+        // A thief must not keep access because the archive is behind.
+        if effect.traits().credentials == CredentialChange::Unchanged {
+            self.check_archive(shard)?;
+        }
+        match self.propose_effect(shard, effect).await? {
             Proposed::Installed(version) => Ok(version.ordinal.index),
             Proposed::Stale => unreachable!("such an effect has no precondition"),
         }

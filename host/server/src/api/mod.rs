@@ -31,6 +31,7 @@ mod stranded;
 mod sync;
 mod tickets;
 mod tokens;
+mod users;
 
 use std::sync::Arc;
 
@@ -180,6 +181,7 @@ pub(crate) fn dispatcher(
         .merge(attachments::administration(services.attachments()))
         .merge(tokens::routes(tokens.clone()))
         .merge(issuers::routes(tokens.clone()))
+        .merge(users::routes(tokens.clone()))
         .merge(replicas::routes(services.clone()))
         .layer(middleware::from_fn_with_state((node.clone(), tokens.clone()), audit::record));
     let administration =

@@ -9,7 +9,7 @@ use skerry_model::{CollectionName, DocumentKey, NodeId, Origin, PluginDigest};
 use super::{
     attachments, audit, automerge, backups, changes, cluster, collections, conflicts, console, events, history,
     indexes, issuers, lifecycle, links, metrics, plugins, replicas, restores, rights, rules, schemas, settings,
-    stranded, sync, tickets, tokens,
+    stranded, sync, tickets, tokens, users,
 };
 
 pub(super) fn with_description(router: Router, access: &Access) -> Router {
@@ -28,6 +28,7 @@ pub(super) fn with_description(router: Router, access: &Access) -> Router {
     cluster::describe_routes(&mut api);
     backups::describe_routes(&mut api);
     issuers::describe_routes(&mut api);
+    users::describe_routes(&mut api);
     tokens::describe_routes(&mut api);
     replicas::describe_routes(&mut api);
     stranded::describe_routes(&mut api);

@@ -28,6 +28,7 @@ use crate::links::limits::BEHIND_AFTER;
 use crate::messages::sync::Contact;
 use crate::shard::catalog::links::LinkStep;
 use crate::shard::catalog::{CatalogStep, EdgeCommand, MemberStep};
+use crate::shard::keys::block::Subject;
 use crate::shard::keys::edge::StoredEdge;
 use crate::shard::keys::edge_control::EdgeControl;
 use crate::sync::SyncService;
@@ -78,10 +79,10 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
             "/v1/replicas/{name}/recopy",
             "Lets an edge or a cluster compare all its documents, or a node copy all its shards",
         ),
-        ("/v1/replicas/{name}/block", "Refuses the key of an edge"),
-        ("/v1/replicas/{name}/unblock", "Accepts the key of an edge again"),
+        ("/v1/replicas/{name}/block", "Refuses an edge"),
+        ("/v1/replicas/{name}/unblock", "Admits a blocked edge again"),
     ] {
-        api.post(path, summary).answers::<Replica>(200).problems(NOT_FOUND);
+        api.post(path, summary).answers::<WithSelectors<Replica>>(200).problems(NOT_FOUND);
     }
 }
 
@@ -127,7 +128,7 @@ async fn steer(
     State(services): State<Services>,
     Named(name): Named<Origin>,
     command: Command,
-) -> Result<Json<Replica>, ProblemResponse> {
+) -> Result<Json<WithSelectors<Replica>>, ProblemResponse> {
     let Services { node, links, membership, .. } = &services;
     let pauses = command == Command::Pause;
     let of_edge = |command| node.change_catalog(CatalogStep::Edge { name: name.clone(), command });
@@ -140,7 +141,7 @@ async fn steer(
         (ReplicaId::Edge, Command::Resume) => of_edge(EdgeCommand::Resume).await,
         (ReplicaId::Edge, Command::Recopy) => of_edge(EdgeCommand::Recopy).await,
     }?;
-    Ok(Json(find(&services, &name).await?.1.plain))
+    Ok(Json(find(&services, &name).await?.1))
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -187,14 +188,30 @@ async fn retire(State(services): State<Services>, Named(name): Named<Origin>) ->
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Blocks the key of an enrolled edge, and the name of any other known edge.
 async fn set_blocked(
-    State(Services { access, sync, .. }): State<Services>,
+    State(services): State<Services>,
     Named(name): Named<Origin>,
     blocked: bool,
-) -> Result<Json<Replica>, ProblemResponse> {
-    let stored = Some(access.block(name.clone(), blocked).await?);
-    let control = sync.controls()?.remove(&name).unwrap_or_default();
-    Ok(Json(KnownEdge { stored, contact: None, control }.describe(name, &sync, 0)?.plain))
+) -> Result<Json<WithSelectors<Replica>>, ProblemResponse> {
+    let Services { node, access, sync, .. } = &services;
+    let mut known = known_edges(&services).await?;
+    let is_enrolled_as = |enrolled: &Origin| *enrolled == name || name.is_copy_of(enrolled);
+    let has_key = known.iter().any(|(enrolled, edge)| edge.stored.is_some() && is_enrolled_as(enrolled));
+    if !has_key && !known.contains_key(&name) && sync.any_watermark(&name)?.is_none() {
+        let detail = format!("no node has heard of an edge {name}: `skerry replica list` shows all");
+        return Err(Problem::new(ProblemKind::Refused, detail).into());
+    }
+    let mut edge = known.remove(&name).unwrap_or_default();
+    // An edge can be enrolled under a name that was blocked before.
+    if !has_key || (edge.is_name_blocked && !blocked) {
+        access.set_block(Subject::Edge(name.clone()), blocked).await?;
+        edge.is_name_blocked = blocked;
+    }
+    if has_key {
+        edge.stored = Some(access.block(name.clone(), blocked).await?);
+    }
+    Ok(Json(edge.describe(name, sync, node.clock().now_ms())?))
 }
 
 /// Identifies a replica in the steps that steer it.
@@ -246,8 +263,13 @@ fn describe_node(cluster: &Cluster, member: &Member) -> Replica {
     Replica { lag_changes, release: member.version.clone(), advice: Vec::from_iter(advice), ..replica }
 }
 
-/// All edges that were enrolled or steered, or that a node has heard of since its start.
-async fn edges(Services { node, access, sync, .. }: &Services) -> Result<Vec<WithSelectors<Replica>>, Problem> {
+async fn edges(services: &Services) -> Result<Vec<WithSelectors<Replica>>, Problem> {
+    let present = known_edges(services).await?.into_iter().filter(|(_, edge)| !edge.control.is_removed);
+    present.map(|(name, edge)| edge.describe(name, &services.sync, services.node.clock().now_ms())).collect()
+}
+
+/// All edges that were enrolled, steered or blocked, or that a node has heard of since its start.
+async fn known_edges(Services { access, sync, .. }: &Services) -> Result<BTreeMap<Origin, KnownEdge>, Problem> {
     let mut known: BTreeMap<Origin, KnownEdge> = BTreeMap::new();
     for (name, edge) in access.edges().await? {
         known.entry(name).or_default().stored = Some(edge);
@@ -258,8 +280,12 @@ async fn edges(Services { node, access, sync, .. }: &Services) -> Result<Vec<Wit
     for (name, control) in sync.controls()? {
         known.entry(name).or_default().control = control;
     }
-    let present = known.into_iter().filter(|(_, edge)| !edge.control.is_removed);
-    present.map(|(name, edge)| edge.describe(name, sync, node.clock().now_ms())).collect()
+    for block in access.blocks().await? {
+        if let Subject::Edge(name) = block.subject {
+            known.entry(name).or_default().is_name_blocked = true;
+        }
+    }
+    Ok(known)
 }
 
 #[derive(Default)]
@@ -267,19 +293,24 @@ struct KnownEdge {
     stored: Option<StoredEdge>,
     contact: Option<Contact>,
     control: EdgeControl,
+    is_name_blocked: bool,
 }
 
 impl KnownEdge {
     fn describe(self, name: Origin, sync: &SyncService, now_ms: u64) -> Result<WithSelectors<Replica>, Problem> {
-        let Self { stored, mut contact, control } = self;
+        let Self { stored, mut contact, control, is_name_blocked } = self;
+        let user = match contact.as_mut().and_then(SyncService::take_user) {
+            None if stored.is_none() => {
+                sync.any_watermark(&name)?.and_then(|known| known.user?.signed_in()).map(|user| user.to_string())
+            }
+            user => user,
+        };
         let app = contact.as_mut().and_then(SyncService::take_app).filter(|app| !app.is_empty());
         let lag = contact.as_ref().map(|contact| sync.lag(contact)).transpose()?.flatten();
-        let blocked = stored.as_ref().is_some_and(|edge| edge.blocked);
+        let blocked = is_name_blocked || stored.as_ref().is_some_and(|edge| edge.blocked);
         let silence = contact.as_ref().map(|contact| Duration::from_millis(now_ms.saturating_sub(contact.at_ms)));
         let (state, advice) = match lag {
-            _ if blocked => {
-                (ReplicaState::Blocked, Some(format!("`skerry replica unblock {name}` accepts its key again")))
-            }
+            _ if blocked => (ReplicaState::Blocked, Some(format!("`skerry replica unblock {name}` admits it again"))),
             _ if control.is_paused => {
                 (ReplicaState::Paused, Some(format!("`skerry replica resume {name}` lets it sync again")))
             }
@@ -305,6 +336,10 @@ impl KnownEdge {
             report,
             ..Replica::new(name, ReplicaKind::Edge, state)
         };
-        Ok(WithSelectors { app, ..WithSelectors::new(replica, &stored.map_or_else(Rights::none, |edge| edge.rights)) })
+        Ok(WithSelectors {
+            app,
+            user,
+            ..WithSelectors::new(replica, &stored.map_or_else(Rights::none, |edge| edge.rights))
+        })
     }
 }

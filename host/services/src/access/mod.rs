@@ -2,6 +2,7 @@
 //! them alone.
 
 mod audit;
+pub(crate) mod blocks;
 pub(crate) mod clusters;
 pub mod edges;
 mod issuers;
@@ -439,7 +440,7 @@ impl Principals for AccessService {
                     None => return Ok(None),
                 },
                 Err(_) => match self.bearer(text, now).await? {
-                    Some((principal, expires_ms)) => (Some(expires_ms), principal),
+                    Some((principal, expires_ms)) => (Some(expires_ms), self.unless_blocked(principal).await?),
                     None => return Ok(None),
                 },
             };

@@ -18,20 +18,39 @@ use crate::node::refused::Refused;
 /// A [`Contact`] cannot get a further field, so the application follows the edge's version in the same text.
 const BEFORE_APP: char = '\u{1f}';
 
+/// Since format 17, the user of the edge ends that text.
+const BEFORE_USER: char = '\u{1e}';
+
 /// Neither text may have control characters.
 pub(super) fn version_with_app(version: &str, app: &str) -> String {
     format!("{version}{BEFORE_APP}{app}")
 }
 
+pub(super) fn version_with_user(version: &str, user: &User) -> String {
+    format!("{version}{BEFORE_USER}{user}")
+}
+
+fn take_suffix(contact: &mut Contact, separator: char) -> Option<String> {
+    let report = contact.report.as_mut()?;
+    let (version, suffix) = report.version.split_once(separator)?;
+    let suffix = suffix.to_owned();
+    report.version.truncate(version.len());
+    Some(suffix)
+}
+
 impl SyncService {
-    /// Takes the application out of a contact. It is empty if the edge has named none, and `None` before protocol 3.
+    /// Takes the name of the user out of a contact. `None` if the edge has sent another kind of token.
+    #[doc(hidden)]
+    pub fn take_user(contact: &mut Contact) -> Option<String> {
+        take_suffix(contact, BEFORE_USER)
+    }
+
+    /// Takes the application out of a contact, and drops its user. The application is empty if the edge has named none, and `None`
+    /// before protocol 3.
     #[doc(hidden)]
     pub fn take_app(contact: &mut Contact) -> Option<String> {
-        let report = contact.report.as_mut()?;
-        let (version, app) = report.version.split_once(BEFORE_APP)?;
-        let app = app.to_owned();
-        report.version.truncate(version.len());
-        Some(app)
+        Self::take_user(contact);
+        take_suffix(contact, BEFORE_APP)
     }
 
     /// Evaluates an edge's push on the leader and proposes the result. If the result is too large for one record, or if

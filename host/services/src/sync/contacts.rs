@@ -8,12 +8,13 @@ use quick_cache::unsync::Cache;
 use skerry_channel::envelope::RequestAdditions;
 use skerry_channel::message::{Pull, Report};
 use skerry_channel::pull::{Cursor, Position};
+use skerry_channel::user::User;
 use skerry_model::problem::Problem;
 use skerry_model::{Origin, VersionId};
 use skerry_store::{Direction, Limit};
 
 use super::SyncService;
-use super::compat::version_with_app;
+use super::compat::{version_with_app, version_with_user};
 use super::limits::APP_CHARS_MAX;
 use crate::consensus::network::message::{Request, Response};
 use crate::evaluate::storage_problem;
@@ -38,11 +39,12 @@ impl Default for Contacts {
 }
 
 impl Contacts {
-    fn note(&self, pull: &Pull, app: Option<&str>, now_ms: u64) {
+    fn note(&self, pull: &Pull, app: Option<&str>, user: Option<&User>, now_ms: u64) {
         let report = pull.report.clone().map(|report| {
             let plain = |text: &str, most| text.chars().filter(|it| !it.is_control()).take(most).collect::<String>();
             let version = plain(&report.version, VERSION_CHARS_MAX);
             let version = app.map(|app| version_with_app(&version, &plain(app, APP_CHARS_MAX))).unwrap_or(version);
+            let version = user.map(|user| version_with_user(&version, user)).unwrap_or(version);
             Report { version, ..report }
         });
         let read = pull.cursors.iter().map(reached).collect();
@@ -76,10 +78,11 @@ fn reached(cursor: &Cursor) -> Option<VersionId> {
 }
 
 impl SyncService {
-    pub(super) fn note_contact(&self, pull: &Pull, with: &RequestAdditions) {
-        let is_new = *with != RequestAdditions::default()
-            && self.node.catalog_shard().state.catalog().format >= Format::SELECTORS;
-        self.contacts.note(pull, is_new.then(|| with.app.as_deref().unwrap_or_default()), self.node.clock().now_ms());
+    pub(super) fn note_contact(&self, pull: &Pull, with: &RequestAdditions, user: Option<&User>) {
+        let format = self.node.catalog_shard().state.catalog().format;
+        let is_new = *with != RequestAdditions::default() && format >= Format::SELECTORS;
+        let app = is_new.then(|| with.app.as_deref().unwrap_or_default());
+        self.contacts.note(pull, app, user.filter(|_| format >= Format::CUSTODY), self.node.clock().now_ms());
     }
 
     /// The edges that this node has heard of since its start. Of the transient ones, only the latest.

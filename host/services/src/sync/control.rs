@@ -1,14 +1,18 @@
-//! Follows an operator's decisions about an edge: pause, recopy and remove.
+//! Follows an operator's decisions about an edge: pause, block, recopy and remove.
 
 use std::collections::BTreeMap;
 
+use skerry_channel::call::SyncCall;
+use skerry_channel::message::Request;
 use skerry_channel::pull::{Cursor, Position};
 use skerry_model::Origin;
 use skerry_model::problem::{Problem, ProblemKind};
 
 use super::SyncService;
+use crate::access::blocks::is_blocked;
 use crate::evaluate::storage_problem;
 use crate::node::Shard;
+use crate::shard::keys::block::Subject;
 use crate::shard::keys::edge_control::{self, EdgeControl};
 use crate::shard::mistake::Mistake;
 
@@ -27,6 +31,23 @@ impl SyncService {
             return Err(Problem::new(ProblemKind::Paused, detail));
         }
         self.check_restored()
+    }
+
+    /// Refuses each call under a blocked name, except the hello that makes another edge of that name take a new one.
+    pub(super) fn check_call_unblocked(&self, call: &SyncCall, edge: &Origin) -> Result<(), Problem> {
+        let Err(blocked) = self.check_unblocked(edge) else { return Ok(()) };
+        match call.base() {
+            Some(Request::Hello(hello)) if self.belongs_to_another(edge, hello.secret.as_ref())?.is_some() => Ok(()),
+            _ => Err(blocked),
+        }
+    }
+
+    pub(super) fn check_unblocked(&self, edge: &Origin) -> Result<(), Problem> {
+        if !is_blocked(&self.node, &Subject::Edge(edge.clone()))? {
+            return Ok(());
+        }
+        let detail = format!("the edge {edge} is blocked: an administrator can admit it with `skerry replica unblock`");
+        Err(Problem::new(ProblemKind::NotAllowed, detail))
     }
 
     /// Checks that this cluster does not wait for the writes that a restore has lost.

@@ -32,6 +32,7 @@ use crate::consensus::network::message::{Lane, Request, Response};
 use crate::evaluate::storage_problem;
 use crate::node::Shard;
 use crate::node::limits::PROPOSAL_TIMEOUT;
+use crate::shard::keys::block::{self, Subject};
 use crate::shard::keys::{edge, edge_control, reapplied, watermark};
 use crate::shard::mistake::Mistake;
 use crate::shard::read;
@@ -60,6 +61,7 @@ impl SyncService {
         let replica = caller(&call)?;
         self.prefetch(replica).await;
         self.check_name(replica, sender)?;
+        self.check_call_unblocked(&call, replica)?;
         if let Some(user) = sender.user() {
             self.check_user(&call, replica, user)?;
         }
@@ -90,7 +92,9 @@ impl SyncService {
     async fn prefetch(&self, replica: &Origin) {
         for shard in self.node.shards() {
             let mut keys = vec![edge_control::key(replica), watermark::key(replica), reapplied::key(replica)];
-            keys.extend((shard.id == self.node.catalog_shard().id).then(|| edge::key(replica)));
+            if shard.id == self.node.catalog_shard().id {
+                keys.extend([edge::key(replica), block::key(&Subject::Edge(replica.clone()))]);
+            }
             shard.state.store().prefetch(keys).await;
         }
     }
@@ -147,8 +151,10 @@ impl SyncService {
             return Err(sender.lacks(&missing));
         }
         let catalog = if sender.rights.concern(None) { CatalogDelivery::IfNewer } else { CatalogDelivery::Withheld };
-        self.note_contact(pull, with);
+        self.note_contact(pull, with, sender.user());
         let mut reply = self.pull(pull, with, catalog, seat).await?;
+        // The pull may have waited for changes since before a block.
+        self.check_unblocked(&pull.replica)?;
         if with.shows.is_some() {
             self.add_to_catalog(&mut reply.outline, &pull.replica, sender);
         }

@@ -15,6 +15,16 @@ use crate::evaluate::storage_problem;
 use crate::shard::read;
 
 impl SyncService {
+    /// The watermark of an edge in the first shard that has one. `None` if the edge has never pushed.
+    ///
+    /// # Errors
+    /// A problem if a row cannot be read.
+    #[doc(hidden)]
+    pub fn any_watermark(&self, replica: &Origin) -> Result<Option<Watermark>, Problem> {
+        let mut all = self.node.shards().iter().map(|shard| read::watermark(&shard.state.store(), replica));
+        all.find_map(Result::transpose).transpose().map_err(|error| storage_problem(&error))
+    }
+
     /// Checks that a user may send a request under this name.
     pub(super) fn check_user(&self, call: &SyncCall, replica: &Origin, user: &User) -> Result<(), Problem> {
         match call.base() {

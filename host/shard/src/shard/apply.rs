@@ -31,8 +31,8 @@ use super::keys::head::Head;
 use super::keys::header::Header;
 use super::keys::horizon::Horizon;
 use super::keys::{
-    archived, attachment, audit, automerge, catalog, change, clock, decision, edge, ended, erasure, feed, file_notes,
-    fold, head, horizon, issuers, lineage, plugin, token, tombstone, version,
+    archived, attachment, audit, automerge, block, catalog, change, clock, decision, edge, ended, erasure, feed,
+    file_notes, fold, head, horizon, issuers, lineage, plugin, token, tombstone, version,
 };
 use super::log_effect::{LogEffect, LogRecord, RepeatableEffect};
 use super::record::{Applied, Effect};
@@ -195,6 +195,7 @@ fn apply_repeatable(shard: ShardView<'_>, effect: &RepeatableEffect, scn: Scn) -
                 clock::write(&mut batch, before.after(*event));
             }
         }
+        RepeatableEffect::Block(next) => block::apply(&mut batch, rows, next)?,
         RepeatableEffect::ListTorn(documents) => torn::list(&mut batch, shard, documents)?,
         RepeatableEffect::FileCursor { cluster, is_pull, position } => {
             batch.put(attachment::cursor_key(*cluster, *is_pull), position.clone());

@@ -9,6 +9,7 @@ use super::catalog::change::{CatalogChange, ChangeTraits, SettingStep};
 use super::format::Format;
 use super::keys::answer::ErasedViews;
 use super::keys::attachment::FileChange;
+use super::keys::block::Block;
 use super::keys::clock::ClockEvent;
 use super::keys::decided::Decider;
 use super::keys::erasure::Erasure;
@@ -66,6 +67,8 @@ pub enum RepeatableEffect {
     Clock(ClockEvent),
     /// Lists documents of a transaction that a recovery has kept in part, each with its present content.
     ListTorn(TornDocuments),
+    /// Blocks or unblocks a user or an edge, unless its row has reached this revision.
+    Block(Block),
 }
 
 /// A decoded [`LinkNote`].
@@ -205,6 +208,7 @@ impl RepeatableEffect {
             Self::NoteFiles(_) | Self::Clock(_) => row(Format::CUSTODY, Nothing, Upkeep, Allow),
             // The list of stranded documents takes the read index.
             Self::ListTorn(_) => row(Format::CUSTODY, Nothing, Content, Allow),
+            Self::Block(_) => row_of_credentials(Format::CUSTODY, CredentialChange::Changed),
         }
     }
 }

@@ -20,6 +20,7 @@ mod schemas;
 mod selectors;
 mod settings;
 mod transactions;
+mod users;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

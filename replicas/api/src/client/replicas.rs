@@ -11,6 +11,7 @@ use crate::bodies::{
 };
 use crate::claims::{AllStranded, Decisions, FieldChoice, Reviewers, StrandedWithClaim, WorkPreview};
 use crate::limits::CATALOG_TIMEOUT;
+use crate::selectors::WithSelectors;
 
 /// What an operator can do to a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +58,13 @@ impl Client {
             ReplicaCommand::Unblock => "unblock",
         };
         let request = Request::new(Method::POST, format!("/v1/replicas/{name}/{verb}"));
+        self.send(request.timeout(CATALOG_TIMEOUT)).await?.json()
+    }
+
+    /// Like [`Self::steer_replica`] with [`ReplicaCommand::Block`], and also returns the user of the edge.
+    #[doc(hidden)]
+    pub async fn block_edge(&self, name: &Origin) -> Result<WithSelectors<Replica>, Error> {
+        let request = Request::new(Method::POST, format!("/v1/replicas/{name}/block"));
         self.send(request.timeout(CATALOG_TIMEOUT)).await?.json()
     }
 

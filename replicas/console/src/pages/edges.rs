@@ -20,7 +20,7 @@ pub(super) fn page(api: &Api, prefix: &str) -> Result<Markup, Problem> {
     let AllReplicas { replicas: mut edges } = api.get("/v1/replicas")?;
     edges.retain(|edge| edge.kind == ReplicaKind::Edge && edge.name.as_str().starts_with(prefix));
     edges.sort_by_key(|edge| (stranded(edge) == 0, silent_since(edge).is_none()));
-    let may_block = api.may(Method::POST, "/v1/replicas/any/block") && edges.iter().any(|edge| edge.enrolled.is_some());
+    let may_block = api.may(Method::POST, "/v1/replicas/any/block");
     let mut columns = vec!["Edge", "Last contact", "Lag", "Unsent", "Stranded", "Release", "Rights"];
     columns.extend(may_block.then_some("Action"));
     let may_enrol = api.may(Method::POST, "/v1/tokens");
@@ -76,6 +76,7 @@ fn row(edge: &WithSelectors<Replica>, may_block: bool) -> Markup {
                 (name)
                 @if edge.blocked { " " span class="badge danger" { "blocked" } }
                 @if silent_since(edge).is_some() { " " span class="badge warning" { "silent" } }
+                @if let Some(user) = &edge.user { small { (text(user)) } }
             }
             td { (contact(edge)) }
             td {
@@ -97,7 +98,7 @@ fn row(edge: &WithSelectors<Replica>, may_block: bool) -> Markup {
             @if may_block {
                 td {
                     @if edge.blocked { (button(&Action::Unblock { edge: name }, "Unblock", &[])) }
-                    @else if edge.enrolled.is_some() { (button(&Action::Block { edge: name }, "Block", &[])) }
+                    @else { (button(&Action::Block { edge: name }, "Block", &[])) }
                 }
             }
         }
@@ -105,10 +106,18 @@ fn row(edge: &WithSelectors<Replica>, may_block: bool) -> Markup {
 }
 
 pub(super) fn block(api: &Api, edge: Origin) -> Result<Markup, Problem> {
-    api.post(&format!("/v1/replicas/{edge}/block"), &())?;
+    let blocked: WithSelectors<Replica> = api.post(&format!("/v1/replicas/{edge}/block"), &())?.json()?;
     Ok(done(html! {
         div class="row" {
             strong { "The core now refuses " (edge) "." } (button(&Action::Unblock { edge }, "Undo", &[]))
+        }
+        @if let Some(user) = &blocked.user {
+            p {
+                "The token on the device still works. Block its user with "
+                code { "skerry user block" } ": " code { (text(user)) }
+            }
+        } @else if blocked.enrolled.is_none() {
+            p { "The token on the device still works. Revoke it with " code { "skerry token revoke" } "." }
         }
     }))
 }

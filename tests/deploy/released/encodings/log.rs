@@ -9,6 +9,7 @@ use skerry_host::shard::claims::Claims;
 use skerry_host::shard::format::Format;
 use skerry_host::shard::keys::answer::ErasedViews;
 use skerry_host::shard::keys::attachment::{FileChange, FileState, StoredFile, Upload};
+use skerry_host::shard::keys::block::{Block, Subject};
 use skerry_host::shard::keys::decided::{Decider, WorkOutcome};
 use skerry_host::shard::keys::erasure::{Erasure, ErasureScope};
 use skerry_host::shard::keys::head::StoredSize;
@@ -102,10 +103,12 @@ pub(super) fn effects() -> Vec<(&'static str, RepeatableEffect)> {
     let file = |change| RepeatableEffect::File(Box::new(change));
     let beginning = StoredFile { objects: Vec::new(), revision: Scn::ZERO, ..stored_file(FileState::InUse) };
     let unnamed = stored_file(FileState::Unnamed { since: SCN, head: Some(VERSION) });
+    let block = Block { subject: Subject::Edge("van".parse().unwrap()), revision: 3, since_ms: Some(4) };
     vec![
         ("list-work", RepeatableEffect::ListWork(vec![listed])),
         ("discard-work", RepeatableEffect::DiscardWork(vec![WORK_ID, Nonce::from_bytes([9; 16])])),
         ("decide-work", RepeatableEffect::DecideWork(vec![(WORK_ID, decider())])),
+        ("block", RepeatableEffect::Block(block)),
         ("hide-history", RepeatableEffect::HideHistory(erasures)),
         (
             "remove-views",

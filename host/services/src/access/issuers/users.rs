@@ -12,11 +12,13 @@ use skerry_model::{Secret, TokenName};
 
 use super::claims::{self, shown};
 use super::keys;
+use crate::access::blocks::is_blocked;
 use crate::access::edges::edge_of;
 use crate::access::limits::KEYS_ASK_PAUSE;
 use crate::access::{AccessService, fit_older_nodes, no_ticket_secret};
 use crate::messages::access::IssuerChange;
 use crate::shard::format::Format;
+use crate::shard::keys::block::{self, Subject};
 use crate::shard::keys::issuers::{IssuerSettings, Issuers, StoredIssuer};
 
 const TICKET_PREFIX: &str = "user.";
@@ -100,6 +102,17 @@ impl AccessService {
         verify(&jwt, &newer, format, self.0.node.clock().now_ms())?.ok_or_else(unknown).map(Some)
     }
 
+    /// Refuses a sender who is a blocked user.
+    pub(in crate::access) async fn unless_blocked(&self, sender: Principal) -> Result<Principal, Problem> {
+        let Some(user) = sender.user() else { return Ok(sender) };
+        let subject = Subject::User(user.clone());
+        self.0.node.catalog_shard().state.store().prefetch(vec![block::key(&subject)]).await;
+        if is_blocked(&self.0.node, &subject)? {
+            return Err(invalid(format!("an administrator has blocked the user {user}")));
+        }
+        Ok(sender)
+    }
+
     /// Says which rights a token gets, and why.
     ///
     /// # Errors
@@ -137,12 +150,13 @@ impl AccessService {
         self.0.issuers.asking.run(name, KEYS_ASK_PAUSE, ask.boxed()).await;
     }
 
-    /// Whether the token is unexpired, its issuer unchanged, and its key still published.
+    /// Whether the token is unexpired, its issuer unchanged, its key still published, and its user not blocked.
     pub(in crate::access) fn is_signed_in(&self, proof: &UserProof) -> Result<bool, Problem> {
         let all = self.cached_issuers()?;
         let issuer = all.by_name.values().find(|issuer| issuer.id == proof.issuer);
         let has_key = issuer.is_some_and(|issuer| issuer.keys.iter().any(|key| keys::fingerprint(key) == proof.key));
-        Ok(has_key && self.0.node.clock().now_ms() < proof.expires_ms)
+        let is_valid = has_key && self.0.node.clock().now_ms() < proof.expires_ms;
+        Ok(is_valid && !is_blocked(&self.0.node, &Subject::User(proof.user.clone()))?)
     }
 
     /// A ticket for streams, and its lifetime in milliseconds. It contains the rights, because no row has them.

@@ -1,4 +1,4 @@
-//! Reads what an archive knows about tokens, edges and issuers after the moment of a restore. They are all in shard 0.
+//! Reads what an archive knows about tokens, edges, issuers and blocks after the moment of a restore. They are all in shard 0.
 
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use skerry_model::{Scn, ShardId};
@@ -8,8 +8,8 @@ use crate::archive::base::{self, Manifest};
 use crate::archive::limits::RESTORE_READS;
 use crate::consensus::snapshot;
 use crate::lost_quorum::{Credentials, LaterAccess};
+use crate::shard::log_effect::LogRecord;
 use crate::shard::raft::Command;
-use crate::shard::record::Record;
 
 const SHARD: ShardId = ShardId::new(0);
 
@@ -48,7 +48,7 @@ impl Archive {
             // Segments can overlap.
             for entry in segment.entries {
                 if let Some(record) = entry.record.filter(|_| entry.scn > reached) {
-                    let record = Record::decode(&Command::new(record));
+                    let record = LogRecord::decode(&Command::new(record));
                     let record =
                         record.map_err(|error| Error::Apply { shard: SHARD, source: std::io::Error::other(error) })?;
                     later.effects.extend(Some(record.effect).filter(Credentials::depend_on));

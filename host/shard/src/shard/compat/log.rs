@@ -17,6 +17,7 @@ use crate::shard::catalog::change::{CatalogChange, SettingStep};
 use crate::shard::format::Format;
 use crate::shard::keys::answer::ErasedViews;
 use crate::shard::keys::attachment::FileChange;
+use crate::shard::keys::block::Block;
 use crate::shard::keys::clock::ClockEvent;
 use crate::shard::keys::decided::{Decider, WorkOutcome};
 use crate::shard::keys::erasure::Erasure;
@@ -45,6 +46,7 @@ pub enum EffectAddition {
     Clock(ClockEvent),
     ListTorn(TornDocuments),
     DecideWork(Vec<(Nonce, Decider)>),
+    Block(Block),
 }
 
 impl From<RepeatableEffect> for EffectAddition {
@@ -59,6 +61,7 @@ impl From<RepeatableEffect> for EffectAddition {
             RepeatableEffect::NoteFiles(note) => Self::NoteFiles(note),
             RepeatableEffect::Clock(event) => Self::Clock(event),
             RepeatableEffect::ListTorn(torn) => Self::ListTorn(torn),
+            RepeatableEffect::Block(block) => Self::Block(block),
             RepeatableEffect::File(change) => Self::File(change),
             RepeatableEffect::FileCursor { cluster, is_pull, position } => Self::FileCursor(cluster, is_pull, position),
         }
@@ -80,6 +83,7 @@ impl EffectAddition {
             Self::NoteFiles(note) => RepeatableEffect::NoteFiles(note),
             Self::Clock(event) => RepeatableEffect::Clock(event),
             Self::ListTorn(torn) => RepeatableEffect::ListTorn(torn),
+            Self::Block(block) => RepeatableEffect::Block(block),
             Self::File(change) => RepeatableEffect::File(change),
             Self::FileCursor(cluster, is_pull, position) => RepeatableEffect::FileCursor { cluster, is_pull, position },
         })

@@ -96,6 +96,7 @@ impl RowKind {
             | Self::Audit
             | Self::EdgeControl
             | Self::Issuers
+            | Self::Block
             | Self::Landmark
             | Self::Automerge
             | Self::Conflict

@@ -15,6 +15,8 @@ pub mod archived;
 pub mod attachment;
 pub mod audit;
 pub mod automerge;
+#[doc(hidden)]
+pub mod block;
 pub mod catalog;
 pub mod change;
 #[doc(hidden)]
@@ -74,6 +76,7 @@ pub(super) enum RowKind {
     EdgeControl = 0x0b,
     Issuers = 0x0c,
     RetentionClock = 0x0d,
+    Block = 0x0e,
     Landmark = 0x0f,
     Head = 0x10,
     Version = 0x11,

@@ -140,6 +140,21 @@ fn edges_spread_from_a_crowded_node_and_remember_the_new_ones() {
 }
 
 #[test]
+fn a_push_and_its_long_poll_leave_a_node_that_hangs() {
+    let mut cluster = start(3, 1);
+    let mut edge = Edge::start_to(&cluster, "till", &cluster.url(2));
+    edge.synced();
+    cluster.node(2).signal("STOP");
+    assert_eq!(write(&edge.url(), "PUT", "orders", "sale", &json!({})), 201);
+    until("the edge to notice", || edge.process().said().contains("this node hangs").then_some(()));
+    until("the push", || read(&cluster.url(0), "orders", "sale"));
+    assert_eq!(write(&cluster.url(0), "PUT", "prices", "rope", &json!({})), 201);
+    until("the pull", || read(&edge.url(), "prices", "rope"));
+    assert_ne!(sync_status(&edge, "core"), cluster.url(2));
+    cluster.node(2).signal("CONT");
+}
+
+#[test]
 fn a_small_subscription_gets_each_change_from_a_backlog_of_others() {
     let cluster = start(1, 2);
     let (core, edge) = (cluster.url(0), Edge::start_with(&cluster, "shop", &["--subscribe", "orders/own-"]));

@@ -299,3 +299,29 @@ fn a_moving_edge_takes_over_neither_a_removed_name_nor_a_collection_with_the_nam
     assert_eq!(read(&urls[1], "drafts", "private"), None);
     assert_eq!(sync_status(&shop, "stranded"), 1);
 }
+
+/// The tablet has the URL of its own box first, and that of the linked cloud as a spare.
+#[test]
+fn an_edge_moves_to_a_spare_url_only_once_its_cluster_is_removed() {
+    let mut on_site = city(BINARIES, "box", 1, 1);
+    let cloud = city(BINARIES, "cloud", 1, 1);
+    create(&cloud.url(0), "visitors", "counter");
+    link(&on_site, &cloud.url(0));
+    until_collection(&on_site, "visitors");
+    let mut tablet = Edge::start_through(&on_site, "tablet", &on_site.url(0), &["--core", &cloud.url(0)]);
+    tablet.synced();
+    on_site.kill(0);
+    increment(&tablet.url(), 1);
+    until_it_says(&tablet, "stays with box");
+    tablet.restart();
+    until_it_says(&tablet, "stays with box");
+    on_site.start_node(0);
+    until_count(&cloud.url(0), 1);
+    assert_eq!(sync_status(&tablet, "core"), on_site.url(0));
+    assert!(!tablet.process().said().contains("moves to a linked cluster"));
+
+    on_site.kill(0);
+    increment(&tablet.url(), 10);
+    cloud.cli(&["replica", "remove", "box"]).unwrap();
+    until_count(&cloud.url(0), 11);
+}

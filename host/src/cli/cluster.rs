@@ -320,6 +320,7 @@ fn status(cluster: &bodies::Cluster) -> String {
         let votes = shards.iter().filter(|shard| shard.voters.contains(&member.id)).count();
         let state = match (member.reachable, member.drained) {
             (false, _) => "no answer",
+            (true, _) if member.health.as_ref().is_some_and(|health| health.disk_hangs) => "disk hangs",
             (true, _) if votes < shards.len() => "joining",
             (true, true) => "drained",
             (true, false) => "up",
@@ -348,4 +349,24 @@ fn status(cluster: &bodies::Cluster) -> String {
     let is_led = shards.iter().all(|shard| shard.leader.is_some());
     let advice = if is_led { "" } else { NO_LEADER };
     format!("cluster {id}, timeline {timeline}, format {format}, seen by node {node}\n\n{nodes}\n\n{rows}{advice}")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_node_whose_disk_hangs_is_not_up() {
+        for (disk_hangs, state) in [(false, " up "), (true, " disk hangs ")] {
+            let health = json!({ "lag": 0, "disk_low": false, "disk_hangs": disk_hangs });
+            let member =
+                json!({ "id": 1, "http": "h", "node": "n", "reachable": true, "drained": false, "health": health });
+            let id = "0".repeat(32);
+            let cluster =
+                json!({ "cluster": id, "timeline": id, "node": 1, "format": "17", "members": [member], "shards": [] });
+            assert!(status(&serde_json::from_value(cluster).unwrap()).contains(state));
+        }
+    }
 }

@@ -33,6 +33,8 @@ pub const PROTOCOL: u16 = 3;
 pub const ANSWERS_PROTOCOL: u16 = 4;
 /// The kind of refusal for a hello whose edge cannot move to this cluster yet. Older edges get HTTP 503 instead.
 pub const MOVE_WAITS: &str = "move-waits";
+/// The kind of refusal for a hello to a [spare](RequestAdditions::is_spare) URL of a linked cluster.
+pub const STAYS_AT_HOME: &str = "stays-at-home";
 /// The kind of refusal for a pull that names other rights than its sender has. The edge gets them with its next hello.
 pub const RIGHTS_CHANGED: &str = "rights-changed";
 
@@ -45,7 +47,7 @@ pub struct Envelope<M, A> {
 pub type RequestEnvelope = Envelope<Request, RequestAdditions>;
 pub type AnswerEnvelope = Envelope<Answer, AnswerAdditions>;
 
-/// Only in a pull.
+/// Only in a pull, unless a field says otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RequestAdditions {
     /// What the edge shows. With this field, it asks for the documents as of a [cut](crate::pull).
@@ -63,6 +65,9 @@ pub struct RequestAdditions {
     /// The name and version of the edge's application.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app: Option<String>,
+    /// Only in a hello: the edge also has a URL of its own cluster, so it moves to this one only if that cluster was removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_spare: bool,
 }
 
 /// The nodes that the core names to one edge.
@@ -169,6 +174,9 @@ impl Serialize for RequestEnvelope {
         match self {
             Self { message: Request::Pull(message), with } if *with != RequestAdditions::default() => {
                 serializer.collect_map([("Pull", Extended { message, with })])
+            }
+            Self { message: Request::Hello(message), with } if with.is_spare => {
+                serializer.collect_map([("Hello", Extended { message, with })])
             }
             Self { message, .. } => message.serialize(serializer),
         }

@@ -5,16 +5,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
 use skerry_channel::call::SyncCall;
-use skerry_channel::envelope::AnswerEnvelope;
+use skerry_channel::envelope::{AnswerEnvelope, Envelope, RequestAdditions};
 use skerry_channel::frame;
-use skerry_channel::message::{Answer, Request};
+use skerry_channel::message::{Answer, Hello, Request};
 use skerry_model::{PluginDigest, PluginName};
 
 use crate::limits;
-use crate::placement::{Choices, KnownNodes, LEARNS_NODES, NodeLoad, Placement, PlacementStep};
+use crate::placement::{Choices, KnownNodes, NodeLoad, Placement, PlacementStep};
+use crate::watchdog::Watchdog;
 use crate::wire::Wire;
 
 /// Why a request to the core failed.
@@ -107,6 +108,7 @@ pub(crate) struct CoreClient {
     nodes: Arc<Mutex<Nodes>>,
     /// The position of the node that is asked first.
     preferred: Arc<AtomicUsize>,
+    watchdog: Arc<Watchdog>,
 }
 
 struct Nodes {
@@ -126,12 +128,8 @@ impl CoreClient {
         }
         let base = |url: &String| base_url(url).ok_or_else(|| Error::Url { url: url.clone() });
         let urls = urls.iter().map(base).collect::<Result<Vec<_>, _>>()?;
-        let nodes = Nodes {
-            urls: urls.clone().into(),
-            known: KnownNodes { given: urls, named: Vec::new() },
-            placement: Placement::default(),
-        };
-        Ok(Self { wire, nodes: Arc::new(Mutex::new(nodes)), preferred: Arc::default() })
+        let nodes = Nodes { urls: urls.clone().into(), known: KnownNodes::new(urls), placement: Placement::default() };
+        Ok(Self { wire, nodes: Arc::new(Mutex::new(nodes)), preferred: Arc::default(), watchdog: Arc::default() })
     }
 
     /// A client for the same nodes, whose failures do not move this one.
@@ -143,13 +141,17 @@ impl CoreClient {
         Arc::clone(&self.nodes.lock().urls)
     }
 
-    /// Takes the nodes of an earlier run, unless the edge has other options now.
+    /// Takes the nodes of an earlier run.
     pub(crate) fn recall(&self, known: KnownNodes) {
         let (first, mut nodes) = (self.url(), self.nodes.lock());
-        if known.given == nodes.known.given {
-            nodes.known = known;
-            self.begin_with(&mut nodes, &first);
-        }
+        nodes.known.recall(known);
+        self.begin_with(&mut nodes, &first);
+    }
+
+    /// Notes that the edge's own cluster has welcomed it at this URL. Returns what must be stored, if that has changed.
+    pub(crate) fn note_home(&self, url: &str) -> Option<KnownNodes> {
+        let known = &mut self.nodes.lock().known;
+        known.note_home(url).then(|| known.clone())
     }
 
     /// Takes the nodes that the core names. Returns what must be stored, if that has changed.
@@ -166,7 +168,7 @@ impl CoreClient {
     pub(crate) fn next_step(&self, load: NodeLoad, failed: usize, now: Duration) -> PlacementStep {
         let Nodes { known, urls, placement } = &mut *self.nodes.lock();
         let url = |ahead| &urls[(self.preferred.load(Ordering::Relaxed) + ahead) % urls.len()];
-        let assigned = known.named.first().filter(|assigned| LEARNS_NODES && *assigned != url(0));
+        let assigned = known.named.first().filter(|assigned| *assigned != url(0));
         placement.step(
             load,
             Choices { nodes: urls.len(), next: url(1 + failed), assigned: assigned.map(String::as_str) },
@@ -177,7 +179,7 @@ impl CoreClient {
     pub(crate) fn go_to(&self, url: &str) {
         log_move(url);
         let mut nodes = self.nodes.lock();
-        if LEARNS_NODES && nodes.known.named.first().is_some_and(|assigned| assigned == url) {
+        if nodes.known.named.first().is_some_and(|assigned| assigned == url) {
             // Each edge has an order of its own, so those of a failed node spread evenly.
             self.begin_with(&mut nodes, url);
         } else if let Some(at) = nodes.urls.iter().position(|known| known == url) {
@@ -217,16 +219,39 @@ impl CoreClient {
         request: SyncCall,
         waiting: Duration,
     ) -> Result<AnswerEnvelope, Error> {
-        let silence = limits::EXCHANGE_TIMEOUT + waiting;
-        let Some(wire) = self.wire.envelopes() else {
-            let body = frame::encode(&request.without_additions())?;
-            return self
-                .first_answer(&self.urls(), |url| self.wire.exchange(url, body.clone(), silence))
-                .await
-                .map(Into::into);
+        let body = self.encode(request)?;
+        self.first_answer(&self.urls(), waiting, |url| self.carry(url, body.clone(), waiting)).await
+    }
+
+    /// Sends a hello, which tells each node whether its URL is a spare one. Also returns the URL that has answered.
+    pub(crate) async fn say_hello(&self, hello: Hello) -> Result<(String, AnswerEnvelope), Error> {
+        let encode = |is_spare| {
+            let with = RequestAdditions { is_spare, ..RequestAdditions::default() };
+            self.encode(Envelope { message: Request::Hello(hello.clone()), with }.into())
         };
-        let body = frame::encode(&request)?;
-        self.first_answer(&self.urls(), |url| wire.exchange_envelope(url, body.clone(), silence)).await
+        let bodies = [encode(false)?, encode(true)?];
+        self.first_answer(&self.urls(), Duration::ZERO, |url| {
+            let body = bodies[usize::from(self.nodes.lock().known.is_spare(url))].clone();
+            self.carry(url, body, Duration::ZERO).map(|answered| Ok((url.to_owned(), answered?))).boxed()
+        })
+        .await
+    }
+
+    fn encode(&self, request: SyncCall) -> Result<Bytes, Error> {
+        Ok(if self.has_envelopes() { frame::encode(&request)? } else { frame::encode(&request.without_additions())? })
+    }
+
+    fn carry<'a>(
+        &'a self,
+        url: &'a str,
+        body: Bytes,
+        waiting: Duration,
+    ) -> BoxFuture<'a, Result<AnswerEnvelope, Error>> {
+        let silence = limits::EXCHANGE_TIMEOUT + waiting;
+        match self.wire.envelopes() {
+            Some(wire) => wire.exchange_envelope(url, body, silence),
+            None => self.wire.exchange(url, body, silence).map(|answered| answered.map(Into::into)).boxed(),
+        }
     }
 
     pub(crate) async fn exchange_file(&self, frame: Bytes) -> Result<Bytes, Error> {
@@ -234,7 +259,7 @@ impl CoreClient {
             .wire
             .envelopes()
             .ok_or_else(|| Error::Unreachable { url: self.url(), source: "the wire carries no files".into() })?;
-        self.first_answer(&self.urls(), |url| wire.exchange_file(url, frame.clone())).await
+        self.first_answer(&self.urls(), Duration::ZERO, |url| wire.exchange_file(url, frame.clone())).await
     }
 
     /// Whether the wire carries the additions of messages.
@@ -249,23 +274,34 @@ impl CoreClient {
 
     /// Downloads the component of a plugin. The caller has to check its digest.
     pub(crate) async fn component(&self, name: &PluginName, digest: &PluginDigest) -> Result<Bytes, Error> {
-        self.first_answer(&self.urls(), |url| self.wire.component(url, name, digest)).await
+        self.first_answer(&self.urls(), Duration::ZERO, |url| self.wire.component(url, name, digest)).await
     }
 
     /// Asks the nodes in turn, beginning with the one that answered last.
     async fn first_answer<'a, T>(
         &self,
         urls: &'a [String],
+        waiting: Duration,
         ask: impl Fn(&'a str) -> BoxFuture<'a, Result<T, Error>>,
     ) -> Result<T, Error> {
         let first = self.preferred.load(Ordering::Relaxed);
         let mut failed = None;
         for step in 0..urls.len() {
-            match ask(&urls[(first + step) % urls.len()]).await {
+            let url = &urls[(first + step) % urls.len()];
+            let answered = tokio::select! {
+                biased;
+                answered = ask(url) => answered,
+                error = self.watchdog.until_hung(self.wire.envelopes(), url, urls, waiting) => {
+                    // A long poll at the next node may not return for a while, and no request should begin here meanwhile.
+                    self.preferred.store((first + step + 1) % urls.len(), Ordering::Relaxed);
+                    Err(error)
+                }
+            };
+            match answered {
                 Ok(answer) => {
                     // Without a failure, the edge may have gone elsewhere meanwhile.
                     if step > 0 {
-                        log_move(&urls[(first + step) % urls.len()]);
+                        log_move(url);
                         self.preferred.store((first + step) % urls.len(), Ordering::Relaxed);
                     }
                     return Ok(answer);

@@ -27,7 +27,6 @@ use crate::core_client::{self, CoreClient};
 use crate::limits;
 use crate::owner::{Owner, RunsOn, Stopped};
 use crate::pace::LineSpeed;
-use crate::placement::LEARNS_NODES;
 use crate::replica::{self, Answer, Counts, Progress, Reader, Replica, RequestError};
 use crate::scheduler::{Memoized, Scheduler};
 use crate::sync::{self, Exchange};
@@ -185,7 +184,7 @@ impl Edge {
             replica.commit()?;
         }
         warn_of_mistakes(&replica.reader().known().selection());
-        if LEARNS_NODES && let Some(known) = replica.known_nodes()? {
+        if let Some(known) = replica.known_nodes()? {
             core.recall(known);
         }
         let (reader, stored_files) = (replica.reader(), replica.stored_files()?);

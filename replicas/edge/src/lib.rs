@@ -78,6 +78,7 @@ mod scheduler;
 mod sync;
 mod sync_loop;
 mod table;
+mod watchdog;
 pub mod wire;
 
 pub use account::Account;

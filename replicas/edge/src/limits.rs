@@ -106,6 +106,14 @@ pub const SYNC_NOW_TIMEOUT: Duration = Duration::from_secs(120);
 pub const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most base URLs of the core that an edge accepts.
 pub const CORE_URLS_MAX: usize = 16;
+/// After this silence during a request, an edge asks whether its node hangs.
+pub(crate) const REQUEST_OVERDUE: Duration = Duration::from_secs(7);
+/// The edge also asks that when a long poll is late by this much.
+pub(crate) const LONG_POLL_OVERDUE: Duration = Duration::from_secs(1);
+/// How long a node may take to say that it is ready before the edge asks another one, and afterwards.
+pub(crate) const PROBE_GRACE: Duration = Duration::from_secs(1);
+/// How long the edge waits for that other node.
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The first pause before an edge tries its assigned node again.
 pub(crate) const REBALANCE_PAUSE_MIN: Duration = Duration::from_secs(30);
 /// The longest such pause.

@@ -7,9 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::{REBALANCE_PAUSE_MAX, REBALANCE_PAUSE_MIN, RETURN_PAUSE_MAX};
 
-/// A web page may reach only the origins that its author has allowed.
-pub(crate) const LEARNS_NODES: bool = !cfg!(target_family = "wasm");
-
 /// Base URLs of the core.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KnownNodes {
@@ -17,9 +14,37 @@ pub(crate) struct KnownNodes {
     pub(crate) given: Vec<String>,
     /// From the core, the assigned node first.
     pub(crate) named: Vec<String>,
+    /// The given URL at which the edge's own cluster has last welcomed it. Since format 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) home: Option<String>,
 }
 
 impl KnownNodes {
+    pub(crate) const fn new(given: Vec<String>) -> Self {
+        Self { given, named: Vec::new(), home: None }
+    }
+
+    /// Takes what an earlier run has known. With other options, the edge may be meant for another cluster.
+    pub(crate) fn recall(&mut self, earlier: Self) {
+        if earlier.given == self.given {
+            self.named = earlier.named;
+        }
+        self.home = earlier.home.filter(|home| self.given.contains(home));
+    }
+
+    /// Notes that the edge's own cluster answers at this URL. Returns whether anything has changed.
+    pub(crate) fn note_home(&mut self, url: &str) -> bool {
+        let home = self.given.iter().find(|given| *given == url).cloned();
+        home.is_some() && std::mem::replace(&mut self.home, home) != self.home
+    }
+
+    /// Whether the edge asks this URL only because others have failed. Then it does not move to a linked cluster there. The first
+    /// URL says where the edge belongs, and so does any URL while the edge has none of its own cluster.
+    pub(crate) fn is_spare(&self, url: &str) -> bool {
+        let has_home = self.home.is_some() || self.given.iter().any(|given| self.named.contains(given));
+        has_home && self.given.first().is_none_or(|first| first != url)
+    }
+
     /// Takes the nodes that the core names. Returns whether anything has changed.
     pub(crate) fn learn(&mut self, mut named: Vec<String>) -> bool {
         // The credential must not leave TLS.
@@ -116,13 +141,31 @@ mod tests {
 
     #[test]
     fn nodes_are_learnt_only_on_a_direct_line_and_never_without_tls() {
-        let mut nodes = KnownNodes { given: urls("https://b"), named: Vec::new() };
+        let mut nodes = KnownNodes::new(urls("https://b"));
         assert!(!nodes.learn(urls("https://10.0.0.1 https://10.0.0.2")));
         assert!(nodes.learn(urls("https://c http://d https://b https://a")));
         assert_eq!(nodes.beginning_with("https://a"), urls("https://a https://c https://b"));
         assert!(nodes.learn(urls("https://e https://c")));
         assert!(!nodes.learn(urls("https://e https://c")));
         assert_eq!(nodes.beginning_with("https://a"), urls("https://e https://c https://b"));
+    }
+
+    #[test]
+    fn further_urls_are_spare_while_the_edge_has_one_of_its_own_cluster() {
+        let mut earlier = KnownNodes::new(urls("box cloud"));
+        assert!(!earlier.is_spare("cloud"));
+        assert!(earlier.note_home("box") && !earlier.note_home("box") && !earlier.note_home("unknown"));
+        for (given, spare) in
+            [("box cloud", "cloud"), ("box other cloud", "other cloud"), ("cloud box", "box"), ("cloud other", "")]
+        {
+            let mut nodes = KnownNodes::new(urls(given));
+            nodes.recall(earlier.clone());
+            assert_eq!(
+                Vec::from_iter(urls(given).into_iter().filter(|url| nodes.is_spare(url))),
+                urls(spare),
+                "{given}"
+            );
+        }
     }
 
     #[test]

@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
-use skerry_channel::envelope::{Envelope, MOVE_WAITS, RIGHTS_CHANGED};
+use skerry_channel::envelope::{Envelope, MOVE_WAITS, RIGHTS_CHANGED, STAYS_AT_HOME};
 use skerry_channel::limits::{LOOKUP_CHANGES_MAX, SHARDS_MAX};
 use skerry_channel::message::{
     Answer, Catalog, Collection, FIRST_PROFILE, Lookup, NAME_TAKEN, Pushed, Refusal, Request, TREE_PROTOCOL, Welcome,
@@ -31,7 +31,6 @@ pub(crate) use self::push::ReadyPush;
 use crate::core_client::{self, CoreClient};
 use crate::owner::{Owner, Stopped};
 use crate::pace::LineSpeed;
-use crate::placement::LEARNS_NODES;
 use crate::replica::{ChangeId, Findings, Replica, Resolvers, Welcomed};
 use crate::scheduler::Scheduler;
 
@@ -68,8 +67,10 @@ pub enum Error {
         /// The cluster of the core.
         found: ClusterId,
     },
-    /// The core has been restored. This edge follows it with the next hello.
-    #[error("the core has been restored and is now on timeline {timeline}: following it")]
+    /// The core was restored, or is a linked cluster. The next hello decides whether this edge follows it.
+    #[error(
+        "the core is on another timeline, {timeline}, because it was restored or is a linked cluster: connecting again"
+    )]
     OtherTimeline {
         /// The timeline of the core.
         timeline: Timeline,
@@ -176,8 +177,7 @@ impl Exchange {
     pub(crate) async fn hello(&self) -> Result<(), Error> {
         let hello = self.owner.run(|replica| Ok(replica.hello())).await?;
         let (name, incarnation, sent_ms) = (hello.replica.clone(), hello.incarnation, self.clock.counted_ms());
-        let Envelope { message, with } =
-            self.core.exchange_envelope(Request::Hello(hello).into(), Duration::ZERO).await?;
+        let (url, Envelope { message, with }) = self.core.say_hello(hello).await?;
         let welcome = match message {
             Answer::Welcome(welcome) => welcome,
             Answer::Refused(refusal) if refusal.kind == NAME_TAKEN => {
@@ -187,6 +187,10 @@ impl Exchange {
             Answer::Refused(Refusal { kind, detail }) if kind == MOVE_WAITS => {
                 self.note_move().await?;
                 return Err(core_client::Error::Status { url: self.core.url(), status: 503, detail }.into());
+            }
+            Answer::Refused(Refusal { kind, detail }) if kind == STAYS_AT_HOME => {
+                self.core.turn_away();
+                return Err(core_client::Error::Status { url, status: 503, detail }.into());
             }
             Answer::Refused(refusal) => return Err(Error::Refused(refusal)),
             Answer::Pushed(_) | Answer::Pulled(_) | Answer::Contained(_) | Answer::JointPushed(_) => {
@@ -199,6 +203,9 @@ impl Exchange {
             if matches!(welcomed, Welcomed::Home | Welcomed::Returning) {
                 replica.take_rules(catalog, rules.clone());
                 learn_nodes(&core, replica, &nodes);
+                if let Some(known) = core.note_home(&url) {
+                    replica.take_nodes(&known);
+                }
             }
             welcomed
         };
@@ -474,7 +481,7 @@ impl Exchange {
 }
 
 fn learn_nodes(core: &CoreClient, replica: &mut Replica, named: &[String]) {
-    if LEARNS_NODES && let Some(known) = core.learn(named) {
+    if let Some(known) = core.learn(named) {
         tracing::info!(nodes = known.named.join(" "), "the core has named its nodes");
         replica.take_nodes(&known);
     }

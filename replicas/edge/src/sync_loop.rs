@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use crate::core_client;
 use crate::limits;
-use crate::placement::{LEARNS_NODES, PlacementStep};
+use crate::placement::PlacementStep;
 use crate::replica::Counts;
 use crate::sync::{Error, Exchange, ReadyPush};
 
@@ -229,7 +229,7 @@ impl SyncLoop {
         for failed in 0.. {
             match core.next_step(load, failed, Duration::from_millis(clock.counted_ms())) {
                 PlacementStep::Stay => {}
-                PlacementStep::Try(url) if LEARNS_NODES && !self.exchange.is_served_at(&url).await? => continue,
+                PlacementStep::Try(url) if !self.exchange.is_served_at(&url).await? => continue,
                 PlacementStep::Try(url) => core.go_to(&url),
                 PlacementStep::Pause(pause) => {
                     let reason = "new data is delayed, because the core has reached its limit of edges";

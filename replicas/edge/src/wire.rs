@@ -17,6 +17,8 @@ use skerry_model::{PluginDigest, PluginName};
 
 pub use self::client::{HttpClient, HttpResponse};
 pub use self::http::HttpWire;
+#[doc(hidden)]
+pub use self::http::READY;
 #[cfg(not(target_family = "wasm"))]
 pub(crate) use self::native::NativeClient;
 use crate::core_client::Error;
@@ -63,4 +65,14 @@ pub trait EnvelopeWire: Send + Sync {
         frame: Bytes,
         silence: Duration,
     ) -> BoxFuture<'a, Result<AnswerEnvelope, Error>>;
+
+    /// Asks whether the node can serve requests. A wire that cannot ask leaves a node only after a timeout.
+    fn is_ready<'a>(&'a self, _url: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(std::future::ready(true))
+    }
+
+    /// How long ago the last bytes of a successful response have arrived from the node.
+    fn silence(&self, _url: &str) -> Duration {
+        Duration::MAX
+    }
 }

@@ -10,13 +10,16 @@
 //! If the old cluster was removed, the new one must instead get everything that the other clusters have once they
 //! know of the removal. From then on they merge nothing of the removed cluster, not even a batch that has already arrived.
 //!
+//! An edge also says hello to its spare URLs while its own cluster is down. That begins no move, unless its cluster was removed.
+//!
 //! A copy of the edge's folder may stay at the old cluster, with the same unsent changes. The answers to its pulls tell it of the
 //! move, and it strands them.
 
 use skerry_api::access::Principal;
+use skerry_channel::envelope::RequestAdditions;
 use skerry_channel::message::{Hello, Push, owner};
 use skerry_model::problem::Problem;
-use skerry_model::{Incarnation, Secret};
+use skerry_model::{Incarnation, Origin, Secret};
 use tokio::time::timeout;
 
 use super::SyncService;
@@ -36,10 +39,17 @@ pub(super) enum Arrival {
     Moves,
     /// From a linked cluster, but it cannot move here yet.
     Waits(links::Error),
+    /// From this linked cluster, which it does not want to leave.
+    Stays(Origin),
 }
 
 impl SyncService {
-    pub(super) async fn await_move(&self, hello: &Hello, sender: &Principal) -> Result<Arrival, Problem> {
+    pub(super) async fn await_move(
+        &self,
+        hello: &Hello,
+        with: &RequestAdditions,
+        sender: &Principal,
+    ) -> Result<Arrival, Problem> {
         let own = self.node.peers().founding().cluster;
         let Some(from) = hello.cluster.filter(|from| *from != own) else { return Ok(Arrival::NoMove) };
         self.check_restored()?;
@@ -49,6 +59,7 @@ impl SyncService {
             Some(member) if !member.is_linked() => {
                 return Ok(catalog.links.check_heard_of(from).map_or_else(Arrival::Waits, |()| Arrival::Moves));
             }
+            Some(_) if with.is_spare => return Ok(Arrival::Stays(catalog.links.name_of(from))),
             Some(_) if Mistake::MovesAtOnce.is_made() => return Ok(Arrival::Moves),
             Some(_) if !may_leave_rows(sender) => return Err(sender.lacks(&"write")),
             Some(_) => {}

@@ -9,7 +9,7 @@ use skerry_api::serve::Capacity;
 use skerry_channel::call::SyncCall;
 use skerry_channel::envelope::{
     self, AnswerAdditions, AnswerEnvelope, MOVE_WAITS, NAMED_NODES_MAX, RIGHTS_CHANGED, RequestAdditions,
-    RequestEnvelope,
+    RequestEnvelope, STAYS_AT_HOME,
 };
 use skerry_channel::limits::{CHANGE_BYTES_MAX, PUSH_CHANGES_MAX};
 use skerry_channel::message::{
@@ -73,9 +73,9 @@ impl SyncService {
         let holder = matches!(sender.proof, Proof::User(_) | Proof::Edge(_)).then_some(&sender.name);
         let seat = self.admission.seat(&call, holder, Capacity::of_process().edges)?;
         match &mut *call {
-            SyncCall::Base(RequestEnvelope { message: message::Request::Hello(hello), .. }) => {
+            SyncCall::Base(RequestEnvelope { message: message::Request::Hello(hello), with }) => {
                 self.admission.enter().await?;
-                let mut welcome = Box::pin(self.welcome_edge(hello, sender)).await?.into();
+                let mut welcome = Box::pin(self.welcome_edge(hello, with, sender)).await?.into();
                 if hello.protocol >= envelope::PROTOCOL {
                     self.add_to_catalog(&mut welcome, &hello.replica, sender);
                 }
@@ -200,7 +200,12 @@ impl SyncService {
         Err(Problem::new(ProblemKind::WrongReplica, detail))
     }
 
-    async fn welcome_edge(&self, hello: &Hello, sender: &Principal) -> Result<Answer, Problem> {
+    async fn welcome_edge(
+        &self,
+        hello: &Hello,
+        with: &RequestAdditions,
+        sender: &Principal,
+    ) -> Result<Answer, Problem> {
         if hello.protocol < OLDEST_PROTOCOL {
             let detail = format!("the core speaks sync protocol {OLDEST_PROTOCOL}, the edge only {}", hello.protocol);
             return Ok(Answer::Refused(Refusal { kind: ProblemKind::Refused.name().to_owned(), detail }));
@@ -216,7 +221,11 @@ impl SyncService {
                 format!("this edge is too old for the rights of {sender}: upgrade it, which keeps its unsent changes");
             return Ok(Answer::Refused(Refusal { kind: ProblemKind::Refused.name().to_owned(), detail }));
         };
-        let (founding, is_move) = match self.await_move(hello, sender).await? {
+        let (founding, is_move) = match self.await_move(hello, with, sender).await? {
+            Arrival::Stays(home) => {
+                let detail = format!("this is a linked cluster, and the edge stays with {home} unless that is removed");
+                return Ok(Answer::Refused(Refusal { kind: STAYS_AT_HOME.to_owned(), detail }));
+            }
             Arrival::Waits(reason) if hello.protocol >= envelope::PROTOCOL => {
                 return Ok(Answer::Refused(Refusal { kind: MOVE_WAITS.to_owned(), detail: reason.to_string() }));
             }

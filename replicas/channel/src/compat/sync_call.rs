@@ -13,15 +13,16 @@ use crate::refused::WorkReport;
 use crate::selection::Selection;
 use crate::subscription::{Digest, Subscription};
 
-/// All that the field `with` of a pull can have. serde's `flatten` would pass by the limits of the lists.
+/// All that the field `with` of a request can have. serde's `flatten` would pass by the limits of the lists.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct PullAdditions {
+struct AllAdditions {
     shows: Option<Wholeness>,
     selection: Option<Arc<Selection>>,
     compare_beyond: Option<u32>,
     rights: Option<Digest>,
     app: Option<String>,
+    is_spare: bool,
     work: Option<Arc<WorkReport>>,
     inquiry: Option<Arc<Inquiry>>,
 }
@@ -63,14 +64,14 @@ impl Serialize for SyncCall {
 
 impl<'de> Deserialize<'de> for SyncCall {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let Envelope { message, with } = Envelope::<Request, PullAdditions>::deserialize(deserializer)?;
-        let PullAdditions { shows, selection, compare_beyond, rights, app, work, inquiry } = with;
+        let Envelope { message, with } = Envelope::<Request, AllAdditions>::deserialize(deserializer)?;
+        let AllAdditions { shows, selection, compare_beyond, rights, app, is_spare, work, inquiry } = with;
         Ok(match (message, work, inquiry) {
             (Request::Pull(pull), Some(report), _) => Self::Offer { replica: pull.replica, report },
             (Request::Pull(pull), None, Some(inquiry)) => Self::Inquire { replica: pull.replica, inquiry },
             (message, ..) => Self::Base(Envelope {
                 message,
-                with: RequestAdditions { shows, selection, compare_beyond, rights, app },
+                with: RequestAdditions { shows, selection, compare_beyond, rights, app, is_spare },
             }),
         })
     }

@@ -126,7 +126,7 @@ impl Exchange {
         Ok(asking.await?)
     }
 
-    /// Whether another node answers quickly, and is in touch with this edge's cluster. A long poll would notice that only after 45 s.
+    /// Whether another node answers quickly, and is in touch with this edge's cluster. A long poll would notice that much later.
     pub(crate) async fn is_served_at(&self, url: &str) -> Result<bool, Error> {
         let Some(Question { pull, with }) = self.question(0).await? else { return Ok(false) };
         let (node, timeline) = (self.core.only(url)?, pull.cursors.first().map(|cursor| cursor.timeline));

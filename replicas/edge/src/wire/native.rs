@@ -135,6 +135,9 @@ impl HttpClient for NativeClient {
         if let Some(body) = body {
             request = request.body(body.clone());
         }
+        if path == super::READY {
+            return Box::pin(self.ask(url, request, silence));
+        }
         Box::pin(self.answer(url, request, silence))
     }
 }

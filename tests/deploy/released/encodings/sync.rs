@@ -44,6 +44,7 @@ fn pulls() -> Vec<Case> {
         compare_beyond: Some(500),
         rights: Some(rights().digest()),
         app: Some("till 2.1".to_owned()),
+        is_spare: false,
     };
     let none = RequestAdditions::default;
     let case = |name: &str, with| request(&format!("pull/{name}"), pull.clone(), with);

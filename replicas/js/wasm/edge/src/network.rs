@@ -85,6 +85,9 @@ impl Tokens {
     }
 
     async fn send(&self, url: &str, request: &HttpRequest, silence: Duration) -> Result<HttpResponse, CoreError> {
+        if request.path == skerry_edge::wire::READY {
+            return HttpResponse::success(url, silence, fetch(&self.host, url, request, None)).await;
+        }
         let mut refused = None;
         loop {
             let token = self.get().await?;

@@ -84,6 +84,7 @@ fn a_follower_with_a_grant_sees_an_acknowledged_file() {
             revision: Scn::ZERO,
             suppliers: Vec::new(),
             last_named: None,
+            uploader: None,
             vouched: std::collections::BTreeSet::new(),
         };
         services.node.log(shard, RepeatableEffect::File(Box::new(FileChange::Put(file.clone())))).await.unwrap();

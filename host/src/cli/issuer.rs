@@ -1,9 +1,10 @@
 //! `skerry issuer`: the identity providers whose tokens the cluster accepts.
 
+use bytesize::ByteSize;
 use clap::Subcommand;
 use serde_json::json;
 use skerry_api::cli::sample::warn_of_selectors;
-use skerry_api::cli::{Error, Output, Table, patiently, plain};
+use skerry_api::cli::{Error, Output, Table, memory, patiently, plain};
 use skerry_api::client::Client;
 use skerry_api::issuers::IssuerSpec;
 use skerry_api::selectors::{AllIssuers, IssuerRequest};
@@ -36,6 +37,12 @@ pub(super) enum Issuer {
         /// option for more
         #[arg(long, required = true, value_name = "RIGHT")]
         may: Vec<AnyRight>,
+        /// Users with the same value of this claim are one tenant, and share one part of each node [default: each user is a tenant]
+        #[arg(long, value_name = "CLAIM")]
+        tenant_claim: Option<String>,
+        /// The size of all attachments that one user may store, such as 2GiB [default: no limit]
+        #[arg(long, value_name = "SIZE", value_parser = memory::size)]
+        attachment_quota: Option<u64>,
     },
     /// List the issuers, and whether their keys can be fetched
     #[command(after_help = "Example:\n  skerry issuer list")]
@@ -51,8 +58,9 @@ pub(super) enum Issuer {
 impl Issuer {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
         match self.clone() {
-            Self::Add { name, issuer, jwks, audience, require, may } => {
-                let spec = IssuerRequest { issuer, jwks, audience: audience.unwrap_or_default(), may, require };
+            Self::Add { name, issuer, jwks, audience, require, may, tenant_claim, attachment_quota } => {
+                let audience = audience.unwrap_or_default();
+                let spec = IssuerRequest { issuer, jwks, audience, may, require, tenant_claim, attachment_quota };
                 patiently("fetching keys", client.request_issuer(&name, &spec)).await?;
                 warn_of_selectors(client, spec.may.iter().filter_map(AnyRight::scope), output).await;
                 output.show(&json!({ "added": name }), |_| format!("the users of {name} can sign in"))?;
@@ -68,7 +76,7 @@ impl Issuer {
 }
 
 fn table(list: &AllIssuers) -> String {
-    let mut table = Table::new(&["NAME", "ISSUER", "AUDIENCE", "MAY", "KEYS", "STATE", "REQUIRES"]);
+    let mut table = Table::new(&["NAME", "ISSUER", "AUDIENCE", "MAY", "KEYS", "STATE", "REQUIRES", "TENANT", "QUOTA"]);
     for listed in &list.issuers {
         let IssuerSpec { issuer, audience, may, .. } = &listed.spec;
         let (may, audience) = (listed.words(may), if audience.is_empty() { "-" } else { audience });
@@ -83,6 +91,8 @@ fn table(list: &AllIssuers) -> String {
             &listed.keys.len(),
             &state,
             &required,
+            &plain(listed.tenant_claim.as_deref().unwrap_or("-")),
+            &listed.attachment_quota.map_or_else(|| "-".to_owned(), |bytes| ByteSize(bytes).to_string()),
         ]);
     }
     table.to_string()

@@ -27,6 +27,7 @@ use skerry_channel::user::User;
 use skerry_model::env::{Clock as _, SystemClock};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{ClusterId, CollectionName, Nonce, Origin, PublicKey};
+use skerry_pool::Tenant;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -142,6 +143,13 @@ impl Principal {
             Proof::Edge(edge) => format!("edge {}", edge.name).into(),
             Proof::Cluster(cluster) => format!("cluster {cluster}").into(),
         }
+    }
+
+    /// Whose share of the server's pools the request takes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn tenant(&self) -> Tenant {
+        Tenant::named(Arc::clone(self.rights.terms().tenant.as_ref().unwrap_or(&self.name)))
     }
 
     /// The name and the roles that a write rule sees.

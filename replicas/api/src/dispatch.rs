@@ -12,7 +12,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt as _};
 use percent_encoding::percent_decode_str;
 use skerry_model::CollectionName;
 use skerry_model::request::Address;
@@ -27,6 +27,7 @@ use crate::problem::ProblemResponse;
 use crate::rounding;
 use crate::routes::{DOCUMENT, DocumentRoutes, QUERY, QueryHandler, queried_collection};
 use crate::serve::Client;
+use crate::spool::outgoing::send_for;
 
 /// Responds to `GET`, `PUT`, `PATCH` and `DELETE` for [`DOCUMENT`].
 pub(crate) trait DocumentHandler: Send + Sync {
@@ -91,7 +92,9 @@ impl Dispatcher {
             Some(guard) => {
                 guard
                     .check(request, client, |request, admission| {
-                        rounding::telling(self.dispatch(request, client, admission))
+                        let tenant = admission.principal.tenant();
+                        let responding = rounding::telling(self.dispatch(request, client, admission));
+                        tenant.clone().scope(responding).map(|response| send_for(tenant, response))
                     })
                     .await
             }

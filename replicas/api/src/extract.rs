@@ -17,7 +17,7 @@ use skerry_model::limits::DOCUMENT_BYTES_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
 use skerry_model::{CollectionName, IndexName, document};
-use tokio::sync::Semaphore;
+use skerry_pool::{Pool, PoolName, Size};
 
 use crate::cbor;
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, LARGE_REQUEST_BYTES_MIN, PARSERS, UNRESERVED_VALUE_BYTES_MAX};
@@ -199,7 +199,7 @@ pub(crate) struct Parsed<T = Value> {
 }
 
 /// Limits how many large bodies are parsed at the same time.
-pub(crate) static PARSING: Semaphore = Semaphore::const_new(PARSERS);
+pub(crate) static PARSING: LazyLock<Pool> = LazyLock::new(|| Pool::new(PoolName::Requests, Size::of(PARSERS)));
 
 /// A body may be longer than its document, because of spaces and escapes.
 static DOCUMENT_REQUEST: LazyLock<String> =
@@ -259,7 +259,7 @@ impl Body {
                 return Ok(Parsed { value: convert(value)?, memory: None });
             }
         }
-        let _turn = PARSING.acquire().await.expect("the semaphore is never closed");
+        let _turn = PARSING.take(1).await;
         let parsing = tokio::task::spawn_blocking(move || {
             let value = self.parse(json_types)?;
             let bytes = memory_of(&value);

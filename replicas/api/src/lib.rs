@@ -87,6 +87,9 @@ pub mod serve;
 #[doc(hidden)]
 pub mod settings;
 mod settle;
+#[cfg(feature = "http")]
+#[doc(hidden)]
+pub mod spool;
 pub mod tasks;
 #[cfg(feature = "http")]
 mod tcp;

@@ -53,6 +53,8 @@ pub const LIVE_PAUSE_MIN: Duration = Duration::from_millis(20);
 pub const LIVE_PAUSE_FACTOR: u32 = 10;
 /// All reruns of live queries together take one of this many parts of one thread's time.
 pub const LIVE_TIME_ONE_IN: u32 = 4;
+/// While one tenant uses that time, the reruns of the others take one of this many parts.
+pub(crate) const LIVE_RESERVE_TIME_ONE_IN: u32 = 16;
 /// After a quiet time, reruns may use their part of this period at once.
 pub const LIVE_BURST: Duration = Duration::from_secs(1);
 /// A longer rerun counts as this long. The process may have been paused.
@@ -139,7 +141,7 @@ pub const LARGE_REQUEST_BYTES_MIN: usize = 64 << 10;
 /// The memory that the parsed body of a short request may take without a reservation, in bytes. Each object takes 600 bytes
 /// or more.
 pub const UNRESERVED_VALUE_BYTES_MAX: usize = 512 << 10;
-/// How long a client may pause while it sends a large request. Other requests may wait for the memory that it occupies.
+/// How long a client may pause while it sends a large request that cannot move to the disk. Other requests may wait for its memory.
 pub const LARGE_REQUEST_SILENCE_MAX: Duration = Duration::from_secs(10);
 /// How many large requests are parsed at the same time.
 pub const PARSERS: usize = 2;
@@ -204,9 +206,15 @@ const _: () = assert!(ANSWER_BYTES_MAX > PLUGIN_BYTES_MAX);
 /// The longest ETag that a write names as its base, in bytes.
 pub const BASE_BYTES_MAX: usize = 1_024;
 
-/// How long a part of a file waits for memory. Meanwhile it holds memory that documents need too.
+/// A large body that takes longer than this to send or to read moves from memory to the spool.
 #[cfg(feature = "http")]
-pub(crate) const FILE_MEMORY_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const SLOW_CLIENT_AFTER: Duration = Duration::from_millis(250);
+/// The disk space for the bodies of one tenant's slow clients. With its reserve, it is less than a node keeps free.
+#[cfg(feature = "http")]
+pub(crate) const SPOOL_BYTES_MAX: usize = 512 << 20;
+/// The memory that a body in the spool takes.
+#[cfg(feature = "http")]
+pub(crate) const SPOOL_BLOCK_BYTES: usize = 64 << 10;
 /// How long a client waits for one part of a file. That is enough for 30 kbit/s.
 #[cfg(feature = "http")]
 pub(crate) const FILE_PART_TIMEOUT: Duration = Duration::from_secs(300);

@@ -1,5 +1,5 @@
 //! Limits the memory that clients can occupy. A request stays in memory until it is answered, and an answer until its
-//! client has read it, however slowly. All clients together share three parts of the process's memory budget: for large
+//! client has read it or it has moved to the spool. The tenants share three pools from the process's memory budget: for large
 //! bodies ([`REQUESTS`]), for their parsed values, and for large answers ([`ANSWERS`]).
 //!
 //! A request reserves them in this order, and each only once, so requests never wait for each other in a cycle. The
@@ -9,13 +9,14 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use skerry_model::memory::Share;
-use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::problem::Problem;
+use skerry_pool::{Claim, Pool, PoolName, Size};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use crate::limits::{ANSWERS_BYTES_MAX, MEMORY_TIMEOUT, REQUESTS_BYTES_MAX};
 
-/// The memory that one permit of the semaphore stands for.
+/// The memory that one unit of a pool stands for.
 const UNIT_BYTES: usize = 1 << 10;
 
 /// The budget for the bodies of large requests.
@@ -24,14 +25,17 @@ pub static REQUESTS: Memory = Memory::for_requests();
 pub(crate) static VALUES: Memory = Memory::for_requests();
 /// The budget for large answers.
 pub static ANSWERS: Memory = Memory::for_answers();
+/// Files have a budget of their own, so that a slow store keeps no document waiting.
+pub(crate) static FILES: Memory =
+    Memory::new(PoolName::Files, answer_bytes_max, "too many files are being transferred: try again");
 
 /// A budget of memory that all clients share.
 #[derive(Debug)]
 pub struct Memory {
+    name: PoolName,
     /// Called at the first use, when the process has its budget.
     bytes_max: fn() -> usize,
-    /// The free units, and the number of all units.
-    units: OnceLock<(Semaphore, u32)>,
+    pool: OnceLock<Pool>,
     /// The right to grow beyond the budget.
     overdraft: Semaphore,
     /// The error for a request that gets no memory in time.
@@ -41,7 +45,7 @@ pub struct Memory {
 /// A reserved part of a [`Memory`] budget. Dropping it frees the memory.
 #[derive(Debug)]
 pub struct Reserved {
-    units: SemaphorePermit<'static>,
+    units: Claim,
     overdraft: Option<SemaphorePermit<'static>>,
 }
 
@@ -49,36 +53,34 @@ impl Memory {
     /// Another budget for large answers, of the same size as [`ANSWERS`].
     #[must_use]
     pub const fn for_answers() -> Self {
-        let busy = "too many clients are reading large answers: try again";
-        Self::new(|| Share::Answers.bytes().min(ANSWERS_BYTES_MAX), busy)
+        Self::new(PoolName::Responses, answer_bytes_max, "too many clients are reading large answers: try again")
     }
 
     const fn for_requests() -> Self {
         let busy = "too many large requests are in progress: try again";
-        Self::new(|| Share::Requests.bytes().min(REQUESTS_BYTES_MAX) / 2, busy)
+        Self::new(PoolName::Requests, || Share::Requests.bytes().min(REQUESTS_BYTES_MAX) / 2, busy)
     }
 
-    const fn new(bytes_max: fn() -> usize, busy: &'static str) -> Self {
-        Self { bytes_max, units: OnceLock::new(), overdraft: Semaphore::const_new(1), busy }
+    pub(crate) const fn new(name: PoolName, bytes_max: fn() -> usize, busy: &'static str) -> Self {
+        Self { name, bytes_max, pool: OnceLock::new(), overdraft: Semaphore::const_new(1), busy }
+    }
+
+    pub(crate) fn pool(&self) -> &Pool {
+        self.pool.get_or_init(|| Pool::new(self.name, Size::of(units((self.bytes_max)()))))
     }
 
     /// Reserves memory. Call this before the memory is used.
     ///
     /// # Errors
-    /// [`ProblemKind::Overloaded`] when other clients have taken all of it for [`MEMORY_TIMEOUT`].
+    /// A problem of the kind `overloaded` when there was no room for [`MEMORY_TIMEOUT`].
     pub async fn reserve(&'static self, bytes: usize) -> Result<Reserved, Problem> {
         let reserving = timeout(MEMORY_TIMEOUT, self.reserve_patiently(bytes));
-        reserving.await.map_err(|_elapsed| Problem::new(ProblemKind::Overloaded, self.busy))
+        reserving.await.map_err(|_elapsed| self.pool().refusal(self.busy))
     }
 
     /// Reserves memory without a time limit, for the next part of an answer that has already begun.
     pub async fn reserve_patiently(&'static self, bytes: usize) -> Reserved {
-        let (free, all) = self.units.get_or_init(|| {
-            let all = units((self.bytes_max)());
-            (Semaphore::new(all as usize), all)
-        });
-        let units = free.acquire_many(units(bytes).min(*all)).await.expect("the semaphore is never closed");
-        Reserved { units, overdraft: None }
+        Reserved { units: self.pool().take(units(bytes)).await, overdraft: None }
     }
 
     /// Adds to a reservation from this budget.
@@ -106,8 +108,7 @@ impl Reserved {
 
     #[doc(hidden)]
     pub fn shrink_to(&mut self, bytes: usize) {
-        let left_over = self.units.num_permits().saturating_sub(units(bytes) as usize);
-        drop(self.units.split(left_over));
+        self.units.shrink_to(units(bytes));
     }
 }
 
@@ -122,12 +123,18 @@ impl AsRef<[u8]> for ReservedBytes {
     }
 }
 
-fn units(bytes: usize) -> u32 {
-    u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX)
+fn answer_bytes_max() -> usize {
+    Share::Answers.bytes().min(ANSWERS_BYTES_MAX)
+}
+
+const fn units(bytes: usize) -> usize {
+    bytes.div_ceil(UNIT_BYTES)
 }
 
 #[cfg(test)]
 mod tests {
+    use skerry_model::problem::ProblemKind;
+
     use super::*;
 
     #[tokio::test(start_paused = true)]
@@ -145,7 +152,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn growing_bodies_end_one_after_another() {
-        static SMALL: Memory = Memory::new(|| 4 * UNIT_BYTES, "busy");
+        static SMALL: Memory = Memory::new(PoolName::Requests, || 4 * UNIT_BYTES, "busy");
         let body = async || {
             let mut reserved = SMALL.reserve(UNIT_BYTES).await?;
             for _ in 0..10 {

@@ -1,4 +1,4 @@
-//! The metrics that core nodes and edges share: release, memory, live queries, refused requests, expiry of certificates.
+//! The metrics that core nodes and edges share: release, memory, live queries, refused requests, pools, expiry of certificates.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,6 +10,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::info::Info;
 use skerry_model::memory::MemoryBudget;
+use skerry_pool::{PoolName, Tally};
 use skerry_tls::Expiries;
 
 use crate::queries::LiveQueries;
@@ -33,6 +34,10 @@ impl Collector for ServerMetrics {
             ConstCounter::new(count).encode(refused.encode_family(&[("reason", reason)])?)?;
         }
 
+        let help = "Requests for which a pool had no room within their tenant's share.";
+        encode_pools(&mut encoder, ("pool_refusals", help), Tally::refusals)?;
+        encode_pools(&mut encoder, ("pool_waits", "Requests that have waited for a pool."), Tally::waits)?;
+
         let help = "When a certificate in use expires, in seconds since 1970.";
         let mut expiry = encoder.encode_descriptor("certificate_expiry_seconds", help, None, MetricType::Gauge)?;
         // Two ports may use the same file.
@@ -42,6 +47,18 @@ impl Collector for ServerMetrics {
         }
         Ok(())
     }
+}
+
+fn encode_pools(
+    encoder: &mut DescriptorEncoder<'_>,
+    (name, help): (&str, &str),
+    count: fn(&Tally) -> u64,
+) -> fmt::Result {
+    let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+    for pool in PoolName::ALL {
+        ConstCounter::new(count(pool.tally())).encode(family.encode_family(&[("pool", pool.label())])?)?;
+    }
+    Ok(())
 }
 
 /// Adds a server's memory budget to a registry, and on Linux the memory that its process uses.

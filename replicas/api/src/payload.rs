@@ -7,17 +7,16 @@ use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequest, Request};
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_ENCODING;
-use bytes::{Bytes, BytesMut};
-use futures::FutureExt;
-use http_body_util::{BodyExt, LengthLimitError};
+use bytes::Bytes;
+use futures::TryStreamExt as _;
+use http_body_util::LengthLimitError;
 use serde::de::DeserializeOwned;
 use skerry_model::document;
 use skerry_model::problem::{Problem, ProblemKind};
-use tokio::time::timeout;
 
-use crate::limits::{LARGE_REQUEST_BYTES_MIN, LARGE_REQUEST_SILENCE_MAX, SILENCE_MAX};
-use crate::memory::{REQUESTS, Reserved};
+use crate::memory::REQUESTS;
 use crate::problem::ProblemResponse;
+use crate::spool::incoming::{Patience, collect};
 
 /// The bytes of a request body, within the length limit of the route.
 pub struct RawBody(
@@ -75,38 +74,10 @@ fn cause<E: Error + 'static>(error: &axum::Error) -> Option<&E> {
     causes.find_map(|cause| cause.downcast_ref())
 }
 
-/// Reads a whole body, whose length the caller has limited. A large body first waits until memory is free. It may
-/// then pause for at most [`LARGE_REQUEST_SILENCE_MAX`], because other requests may wait for the same memory.
-pub(crate) async fn read(mut body: Body) -> Result<Bytes, Unread> {
-    let stated = body.size_hint().exact().and_then(|length| usize::try_from(length).ok()).unwrap_or_default();
-    let (mut bytes, mut room, mut reserved) = (BytesMut::new(), LARGE_REQUEST_BYTES_MIN, None::<Reserved>);
-    loop {
-        // Without a Content-Length, more memory is reserved as the body grows.
-        let needed = if stated > 0 { stated } else { bytes.len() + 1 };
-        if needed > room {
-            let more = (needed - room).max(LARGE_REQUEST_BYTES_MIN);
-            room += more;
-            match &mut reserved {
-                Some(reserved) => REQUESTS.grow(reserved, more).await?,
-                None => reserved = Some(REQUESTS.reserve(more).await?),
-            }
-        }
-        let silence = if reserved.is_some() { LARGE_REQUEST_SILENCE_MAX } else { SILENCE_MAX };
-        let paused = |_| Problem::new(ProblemKind::Malformed, "the body did not arrive in time: send it again");
-        // Data that has arrived needs no timer.
-        let frame = match body.frame().now_or_never() {
-            Some(frame) => frame,
-            None => timeout(silence, body.frame()).await.map_err(paused)?,
-        };
-        let Some(frame) = frame else { break };
-        if let Ok(data) = frame?.into_data() {
-            bytes.extend_from_slice(&data);
-        }
-    }
-    Ok(match reserved {
-        Some(reserved) => reserved.hold(bytes),
-        None => bytes.freeze(),
-    })
+/// Reads a whole body, whose length the caller has limited.
+pub(crate) fn read(body: Body) -> impl Future<Output = Result<Bytes, Unread>> {
+    let length = body.size_hint();
+    collect(body.into_data_stream().err_into(), length, &REQUESTS, Patience::Limited)
 }
 
 /// A JSON body, parsed as `T`.

@@ -31,6 +31,12 @@ pub struct WithSelectors<T> {
     /// Only for an issuer: the claims that its tokens must have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub require: Vec<Requirement>,
+    /// Only for an issuer: the claim that names a user's tenant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant_claim: Option<String>,
+    /// Only for an issuer: the bytes of attachments that each user may store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attachment_quota: Option<u64>,
     /// Only for an edge: the name and version of its application.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app: Option<String>,
@@ -43,7 +49,10 @@ impl<T> WithSelectors<T> {
     pub fn new(plain: T, rights: &Rights) -> Self {
         let selected = rights.list().iter().filter(|right| right.is_selected()).cloned().collect();
         let roles = rights.list().iter().filter_map(AnyRight::role).map(str::to_owned).collect();
-        Self { app: None, user: None, plain, selected, roles, require: rights.requirements().to_vec() }
+        let require = rights.requirements().to_vec();
+        let tenant_claim = rights.terms().tenant_claim.as_deref().map(str::to_owned);
+        let attachment_quota = rights.terms().attachment_quota;
+        Self { app: None, user: None, plain, selected, roles, require, tenant_claim, attachment_quota }
     }
 
     /// All rights, for people.
@@ -166,6 +175,12 @@ pub struct IssuerRequest {
     /// The claims that each token must have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub require: Vec<Requirement>,
+    /// Users who have the same value of this claim share one part of each node's pools. Without it, each user has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant_claim: Option<String>,
+    /// The bytes of attachments that each user may store. Without it, there is no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attachment_quota: Option<u64>,
 }
 
 /// Body of `POST /v1/explain-token`.

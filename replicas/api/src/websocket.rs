@@ -16,6 +16,7 @@ use futures::{SinkExt as _, StreamExt as _};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use skerry_model::problem::{Problem, ProblemKind};
+use skerry_pool::Tenant;
 use tokio::io::{AsyncWriteExt as _, copy, sink};
 use tokio::time::timeout;
 use tokio_io_timeout::TimeoutStream;
@@ -88,12 +89,12 @@ impl Handshake {
         F: Future<Output = ()> + Send + 'static,
     {
         let Self { response, upgrade } = self;
-        tokio::spawn(async move {
+        tokio::spawn(Tenant::carry(async move {
             // Fails if the client has already disconnected.
             if let Ok(stream) = upgrade.await {
                 serve(WebSocket::new(TokioIo::new(stream), limits).await).await;
             }
-        });
+        }));
         response
     }
 }

@@ -2,6 +2,7 @@
 
 mod any;
 mod selectors;
+mod terms;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -17,6 +18,8 @@ use self::any::Form;
 pub use self::any::{AnyRight, BadAnyRight, Requirement};
 #[doc(hidden)]
 pub use self::selectors::DocumentRights;
+#[doc(hidden)]
+pub use self::terms::Terms;
 use crate::bounded;
 use crate::limits::{OLDER_RIGHTS_MAX, REQUIREMENTS_MAX, RIGHTS_MAX};
 use crate::subscription::{BadEntry, Digest, Entry, Subscription};
@@ -140,21 +143,22 @@ pub struct Rights {
     all: Vec<AnyRight>,
     /// Only in the settings of an issuer: what a token must state to get these rights.
     requirements: Vec<Requirement>,
+    terms: Terms,
 }
 
-/// Each right as text, and each requirement behind [`REQUIREMENT_PREFIX`].
+/// Each right as text, each requirement behind [`REQUIREMENT_PREFIX`], and the terms.
 #[derive(Serialize, Deserialize)]
 #[serde(transparent)]
 struct StoredRights(#[serde(deserialize_with = "bounded::list::<STORED_MAX, _, _>")] Vec<String>);
 
-const STORED_MAX: usize = RIGHTS_MAX + REQUIREMENTS_MAX;
+const STORED_MAX: usize = RIGHTS_MAX + REQUIREMENTS_MAX + Terms::TEXTS_MAX;
 
 const REQUIREMENT_PREFIX: &str = "require:";
 
 impl From<Rights> for StoredRights {
-    fn from(Rights { all, requirements }: Rights) -> Self {
+    fn from(Rights { all, requirements, terms }: Rights) -> Self {
         let requirements = requirements.iter().map(|requirement| format!("{REQUIREMENT_PREFIX}{requirement}"));
-        Self(all.iter().map(AnyRight::to_string).chain(requirements).collect())
+        Self(all.iter().map(AnyRight::to_string).chain(requirements).chain(terms.texts()).collect())
     }
 }
 
@@ -163,14 +167,16 @@ impl TryFrom<StoredRights> for Rights {
 
     fn try_from(StoredRights(texts): StoredRights) -> Result<Self, BadAnyRight> {
         let (mut all, mut requirements) = (Vec::new(), Vec::new());
+        let mut terms = Terms::NONE;
         for text in texts {
             match text.strip_prefix(REQUIREMENT_PREFIX) {
                 Some(requirement) => requirements.push(requirement.parse()?),
+                None if terms.read(&text)? => {}
                 None => all.push(text.parse()?),
             }
         }
         let rights = if all.is_empty() { Self::none() } else { Self::of(all).map_err(BadAnyRight::new)? };
-        rights.requiring(requirements)
+        rights.with_terms(terms).requiring(requirements)
     }
 }
 
@@ -211,13 +217,13 @@ impl Rights {
     /// No rights.
     #[must_use]
     pub const fn none() -> Self {
-        Self { all: Vec::new(), requirements: Vec::new() }
+        Self { all: Vec::new(), requirements: Vec::new(), terms: Terms::NONE }
     }
 
     /// The right to everything.
     #[must_use]
     pub fn all() -> Self {
-        Self { all: vec![Right::Admin.into()], requirements: Vec::new() }
+        Self { all: vec![Right::Admin.into()], requirements: Vec::new(), terms: Terms::NONE }
     }
 
     /// # Errors
@@ -229,7 +235,7 @@ impl Rights {
         }
         all.sort();
         all.dedup();
-        Ok(Self { all, requirements: Vec::new() })
+        Ok(Self { all, requirements: Vec::new(), terms: Terms::NONE })
     }
 
     #[doc(hidden)]
@@ -254,6 +260,25 @@ impl Rights {
     #[must_use]
     pub fn requirements(&self) -> &[Requirement] {
         &self.requirements
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_terms(self, terms: Terms) -> Self {
+        Self { terms, ..self }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn terms(&self) -> &Terms {
+        &self.terms
+    }
+
+    /// The rights without their terms, which concern only the core.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_edges(&self) -> Self {
+        self.clone().with_terms(Terms::NONE)
     }
 
     /// The part that nodes before format 16 and edges before protocol 3 can read. `None` if they can read nothing, because they
@@ -283,7 +308,7 @@ impl Rights {
     #[doc(hidden)]
     #[must_use]
     pub fn digest(&self) -> Digest {
-        Digest::of("rights", self)
+        if self.terms == Terms::NONE { Digest::of("rights", self) } else { self.for_edges().digest() }
     }
 
     /// The roles that write rules see, sorted. Administrators have the role `admin`.

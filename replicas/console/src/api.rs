@@ -15,6 +15,7 @@ use skerry_api::serve::Client;
 use skerry_channel::subscription::{Entry, Subscription};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::{Address, ETag};
+use skerry_pool::Tenant;
 use tokio::sync::oneshot;
 use tower::ServiceExt as _;
 
@@ -120,7 +121,7 @@ impl Api {
             Ok(Answer { headers: head.headers, body: to_bytes(body, ANSWER_BYTES_MAX).await.map_err(internal)? })
         };
         let (done, answer) = oneshot::channel();
-        tokio::spawn(async move { done.send(answering.await) });
+        tokio::spawn(Tenant::carry(async move { done.send(answering.await) }));
         answer.blocking_recv().map_err(|_dropped| Problem::unavailable(Outcome::Unknown, "this server is stopping"))?
     }
 }

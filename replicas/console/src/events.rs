@@ -2,7 +2,7 @@
 //! document, so every visitor may get them.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::extract::{Extension, State};
 use axum::response::IntoResponse;
@@ -11,25 +11,24 @@ use futures::{FutureExt as _, future, stream};
 use skerry_api::access::Principal;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::serve::Endless;
-use skerry_model::problem::{Problem, ProblemKind};
-use tokio::sync::Semaphore;
+use skerry_pool::{Pool, PoolName, Size};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::Console;
 use crate::limits::{EVENT_INTERVAL, EVENT_STREAMS_MAX};
 
-static STREAMS: Semaphore = Semaphore::const_new(EVENT_STREAMS_MAX);
+static STREAMS: LazyLock<Pool> = LazyLock::new(|| Pool::new(PoolName::Console, Size::of(EVENT_STREAMS_MAX)));
 /// Administrators have streams of their own, so that other visitors cannot take them all.
-static ADMIN_STREAMS: Semaphore = Semaphore::const_new(EVENT_STREAMS_MAX);
+static ADMIN_STREAMS: LazyLock<Pool> = LazyLock::new(|| Pool::new(PoolName::Console, Size::of(EVENT_STREAMS_MAX)));
 
 pub(crate) async fn stream(
     State(console): State<Arc<Console>>,
     Extension(visitor): Extension<Principal>,
 ) -> Result<impl IntoResponse, ProblemResponse> {
     let streams = if visitor.rights.are_all() { &ADMIN_STREAMS } else { &STREAMS };
-    let permit = streams.try_acquire().map_err(|_| {
+    let permit = streams.try_take(1).ok_or_else(|| {
         let detail = format!("{EVENT_STREAMS_MAX} pages of the console are open at this server, the limit: close one");
-        Problem::new(ProblemKind::Overloaded, detail)
+        streams.refusal(detail)
     })?;
     // The first event is `changed`, because the page may have missed changes before it connected.
     let first = (console, permit, future::ready(()).boxed(), Instant::now());

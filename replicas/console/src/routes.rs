@@ -1,6 +1,6 @@
 //! The routes of the console. If the API refuses a request, the answer is still 200, with HTML that explains the problem.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Extension, FromRequest, RawQuery, Request, State};
@@ -17,8 +17,8 @@ use skerry_api::limits::LARGE_REQUEST_BYTES_MIN;
 use skerry_api::memory::ANSWERS;
 use skerry_api::payload::RawBody;
 use skerry_api::problem::ProblemResponse;
-use skerry_model::problem::{Outcome, Problem, ProblemKind};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use skerry_model::problem::{Outcome, Problem};
+use skerry_pool::{Claim, Pool, PoolName, Size, Tenant};
 use tokio::time::timeout;
 
 use crate::api::{Api, internal};
@@ -30,11 +30,13 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
                       form-action 'none'; base-uri 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types skerry";
 
-static THREADS: Semaphore = Semaphore::const_new(THREADS_MAX);
+static THREADS: LazyLock<Pool> = LazyLock::new(|| Pool::new(PoolName::Console, Size::of(THREADS_MAX)));
 /// Administrators have threads of their own, so that other visitors cannot keep them waiting.
-static ADMIN_THREADS: Semaphore = Semaphore::const_new(THREADS_MAX);
+static ADMIN_THREADS: LazyLock<Pool> =
+    LazyLock::new(|| Pool::new(PoolName::Console, Size::without_reserve(THREADS_MAX)));
 /// For long forms of visitors who are not administrators.
-static LONG_FORMS: Semaphore = Semaphore::const_new(LONG_FORMS_MAX);
+static LONG_FORMS: LazyLock<Pool> =
+    LazyLock::new(|| Pool::new(PoolName::Console, Size::without_reserve(LONG_FORMS_MAX)));
 
 impl Console {
     /// The routes of the API together with those of the console. Put the guard around them.
@@ -77,9 +79,9 @@ async fn action(
     Ok(render(api, job).await?)
 }
 
-async fn take_turn(turns: &'static Semaphore) -> Result<SemaphorePermit<'static>, Problem> {
-    let busy = |_elapsed| Problem::new(ProblemKind::Overloaded, "the console has too many visitors: try again");
-    Ok(timeout(THREAD_TIMEOUT, turns.acquire()).await.map_err(busy)?.expect("the semaphore is never closed"))
+async fn take_turn(turns: &Pool) -> Result<Claim, Problem> {
+    let busy = |_elapsed| turns.refusal("the console has too many visitors: try again");
+    timeout(THREAD_TIMEOUT, turns.take(1)).await.map_err(busy)
 }
 
 /// Runs `job` outside the tokio workers, because it may parse and compare large documents.
@@ -88,7 +90,8 @@ async fn render(api: Api, job: impl FnOnce(&Api) -> Markup + Send + 'static) -> 
     let turn = take_turn(threads).await?;
     // From here on, the job may have written.
     let unknown = |problem| Problem { outcome: Some(Outcome::Unknown), ..problem };
-    let rendering = tokio::task::spawn_blocking(move || (job(&api).into_string(), turn));
+    let tenant = Tenant::current();
+    let rendering = tokio::task::spawn_blocking(move || (tenant.sync_scope(|| job(&api)).into_string(), turn));
     let (html, _turn) = rendering.await.map_err(internal).map_err(unknown)?;
     Ok(Html(ANSWERS.reserve(html.len()).await.map_err(unknown)?.hold(html)))
 }

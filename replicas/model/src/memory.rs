@@ -89,7 +89,7 @@ pub enum Share {
 }
 
 /// Percent of the memory beyond the program itself: on a core node, on a cache node, at an edge. The remainder is for
-/// evaluations, connections and the allocator.
+/// evaluations, connections, the allocator, and the reserves that the pools of clients have above their shares.
 const SHARES: [(Share, [u64; 3]); 16] = [
     (Share::Database, [20, 60, 30]),
     (Share::Overlay, [18, 0, 0]),
@@ -219,7 +219,9 @@ mod tests {
             for bytes in [kind.bytes_min(), 256 << 20, 1 << 40, u64::MAX] {
                 let budget = MemoryBudget::new(kind, bytes).unwrap();
                 let shared: u64 = SHARES.iter().map(|(share, _)| budget.share(*share) as u64).sum();
-                assert!(shared + kind.program_bytes() < bytes, "{budget:?}");
+                let pooled = [Share::Requests, Share::Answers, Share::Transactions];
+                let reserves: u64 = pooled.iter().map(|share| budget.share(*share) as u64 / 4).sum();
+                assert!(shared + reserves + kind.program_bytes() < bytes, "{budget:?}");
             }
         }
     }

@@ -76,6 +76,13 @@ impl<T> Registry<T> {
                 format!("the limit of {LIVE_QUERIES_MAX} live queries is reached: close one, or try again later");
             return Err(Problem::new(ProblemKind::Overloaded, detail));
         }
+        self.add_admitted(query, waker)
+    }
+
+    /// Like [`Self::add`], for a caller that limits the number of live queries itself.
+    #[doc(hidden)]
+    pub fn add_admitted(&mut self, query: &Query, waker: T) -> Result<LiveId, Problem> {
+        query.check_live()?;
         self.added += 1;
         let id = LiveId(self.added);
         let watched = self.collections.entry(query.collection().clone()).or_default();

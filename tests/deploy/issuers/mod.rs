@@ -6,10 +6,12 @@ mod edges;
 mod late_writes;
 mod missing_rule;
 pub(crate) mod provider;
+mod quota;
 mod refused;
 pub(crate) mod rules;
 mod selected_edges;
 mod selectors;
+mod tenants;
 
 use std::io::Read;
 use std::path::Path;

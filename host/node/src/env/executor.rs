@@ -1,9 +1,8 @@
 //! Runs work that may take long: on threads outside the tokio workers, or on the caller's own thread in a simulation.
 
-use std::sync::Arc;
-
 use futures::future::BoxFuture;
-use tokio::sync::{Semaphore, oneshot};
+use skerry_pool::{Pool, PoolName, Size};
+use tokio::sync::oneshot;
 
 pub type Job = Box<dyn FnOnce() + Send>;
 
@@ -18,20 +17,20 @@ pub trait Executor: Send + Sync + 'static {
 }
 
 /// Runs a bounded number of jobs at once, each on its own thread. Further jobs wait.
-pub struct Threads(Arc<Semaphore>);
+pub struct Threads(Pool);
 
 impl Threads {
-    /// Runs at most `jobs` jobs at once.
+    /// Runs at most `jobs` jobs of one tenant at once, and has a reserve for other tenants.
     #[must_use]
     pub fn new(jobs: usize) -> Self {
-        Self(Arc::new(Semaphore::new(jobs)))
+        Self(Pool::new(PoolName::Threads, Size::of(jobs)))
     }
 }
 
 impl Executor for Threads {
     fn run(&self, job: Job) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let permit = Arc::clone(&self.0).acquire_owned().await;
+            let permit = self.0.take(1).await;
             let job = move || {
                 let _running = permit;
                 job();

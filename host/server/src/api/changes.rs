@@ -23,7 +23,7 @@ use skerry_api::reconnect::{EVENTS, last_event_id, wants_events};
 use skerry_api::serve::Endless;
 use skerry_model::CollectionName;
 use skerry_model::problem::{Problem, ProblemKind};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use skerry_pool::{Claim, Pool, PoolName, Size};
 
 use crate::api::limits::{EVENT_STREAMS_MAX, RESOLVED_SECONDS_MAX};
 use crate::documents::DocumentService;
@@ -33,7 +33,7 @@ use crate::queries::QueryService;
 const LINES: &str = "application/x-ndjson";
 
 pub(super) fn routes(documents: DocumentService, queries: Arc<QueryService>) -> Router {
-    let streams = Arc::new(Semaphore::new(EVENT_STREAMS_MAX));
+    let streams = Pool::new(PoolName::Feeds, Size::of(EVENT_STREAMS_MAX));
     Router::new().route(CHANGES, get(changes)).with_state((documents, queries, streams))
 }
 
@@ -58,14 +58,14 @@ struct ChangeParameters {
 }
 
 async fn changes(
-    State((documents, queries, streams)): State<(DocumentService, Arc<QueryService>, Arc<Semaphore>)>,
+    State((documents, queries, streams)): State<(DocumentService, Arc<QueryService>, Pool)>,
     Parameters(ChangeParameters { since, collection, prefix, resolved, .. }): Parameters<ChangeParameters>,
     Extension(sender): Extension<Principal>,
     headers: HeaderMap,
 ) -> Result<Response, ProblemResponse> {
-    let permit = streams.try_acquire_owned().map_err(|_| {
+    let permit = streams.try_take(1).ok_or_else(|| {
         let detail = format!("{EVENT_STREAMS_MAX} change feeds are open at this node, the limit: ask another node");
-        Problem::new(ProblemKind::Overloaded, detail)
+        streams.refusal(detail)
     })?;
     if let Some(seconds) = resolved.filter(|seconds| !(1..=RESOLVED_SECONDS_MAX).contains(seconds)) {
         let detail = format!("resolved is {seconds}, it must be 1 to {RESOLVED_SECONDS_MAX} seconds");
@@ -88,7 +88,7 @@ async fn changes(
     Ok((Extension(Endless), [(CONTENT_TYPE, LINES)], Body::from_stream(body)).into_response())
 }
 
-type Open = (Changes, OwnedSemaphorePermit);
+type Open = (Changes, Claim);
 
 /// If the feed fails, the connection is cut. The client continues from its last cursor, and is told then if it must begin
 /// again.

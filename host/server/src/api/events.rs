@@ -2,7 +2,6 @@
 //! come, but has no content. The client pulls the changes.
 
 use std::convert::Infallible;
-use std::sync::Arc;
 
 use axum::Extension;
 use axum::Router;
@@ -17,9 +16,9 @@ use skerry_api::openapi::OpenApi;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::reconnect::EVENTS;
 use skerry_api::serve::Endless;
-use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{CatalogVersion, ShardId, Timeline};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use skerry_pool::{Claim, Pool, PoolName, Size};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::tickets::TicketParameter;
@@ -44,7 +43,7 @@ struct ShardPosition {
 }
 
 pub(super) fn routes(node: Node) -> Router {
-    let streams = Arc::new(Semaphore::new(EVENT_STREAMS_MAX));
+    let streams = Pool::new(PoolName::Feeds, Size::of(EVENT_STREAMS_MAX));
     Router::new().route(SYNC_EVENTS, get(events)).with_state((node, streams))
 }
 
@@ -55,11 +54,11 @@ pub(super) fn describe_routes(api: &mut OpenApi) {
 }
 
 async fn events(
-    State((node, streams)): State<(Node, Arc<Semaphore>)>,
+    State((node, streams)): State<(Node, Pool)>,
 ) -> Result<(Extension<Endless>, Sse<impl Stream<Item = Result<Event, Infallible>>>), ProblemResponse> {
-    let permit = streams.try_acquire_owned().map_err(|_| {
+    let permit = streams.try_take(1).ok_or_else(|| {
         let detail = format!("{EVENT_STREAMS_MAX} event streams are open at this node, the limit: ask another node");
-        Problem::new(ProblemKind::Overloaded, detail)
+        streams.refusal(detail)
     })?;
     node.be_in_touch().await?;
     let progress = node.shards().iter().map(|shard| shard.state.watch()).collect();
@@ -76,7 +75,7 @@ struct Listener {
     said: Option<News>,
     /// The earliest moment of the next event.
     next: Instant,
-    _permit: OwnedSemaphorePermit,
+    _permit: Claim,
 }
 
 impl Listener {

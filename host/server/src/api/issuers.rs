@@ -11,7 +11,7 @@ use skerry_api::payload::JsonBody;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::respond::Json;
 use skerry_api::selectors::{AllIssuers, IssuerRequest, WithSelectors};
-use skerry_channel::rights::Rights;
+use skerry_channel::rights::{Rights, Terms};
 use skerry_model::TokenName;
 use skerry_model::problem::{Problem, ProblemKind};
 
@@ -53,11 +53,13 @@ async fn show(
 async fn set(
     State(access): State<AccessService>,
     Named(name): Named<TokenName>,
-    JsonBody(IssuerRequest { issuer, jwks, audience, may, require }): JsonBody<IssuerRequest>,
+    JsonBody(request): JsonBody<IssuerRequest>,
 ) -> Result<StatusCode, ProblemResponse> {
+    let IssuerRequest { issuer, jwks, audience, may, require, tenant_claim, attachment_quota } = request;
     let refused = |detail: String| Problem::new(ProblemKind::Refused, detail);
     let may = Rights::of(may).map_err(|error| refused(error.to_string()))?;
     let may = may.requiring(require).map_err(|error| refused(error.to_string()))?;
+    let may = may.with_terms(Terms { tenant_claim: tenant_claim.map(Into::into), tenant: None, attachment_quota });
     access.change_issuer(&name, IssuerChange::Set(Box::new(IssuerSettings { issuer, jwks, audience, may }))).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -62,7 +62,7 @@ async fn exchange(
     client: Option<Extension<Client>>,
     RawBody(body): RawBody,
 ) -> Result<Response, ProblemResponse> {
-    let (request, turn): (Request, _) = frames::decode(&node, body, LINK_FRAME_BYTES_MAX).await?;
+    let (request, turn): (Request, _) = frames::decode_claiming(&node, body, LINK_FRAME_BYTES_MAX).await?;
     let joins = matches!(request.call, Call::Join { .. }).then_some(request.from);
     let reply = links.serve(request, &sender).await?;
     drop(turn);

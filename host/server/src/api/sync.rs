@@ -98,7 +98,7 @@ async fn answer(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Reply, Problem> {
-    let (mut request, mut turn) = frames::decode::<Box<SyncCall>>(node, body, REQUEST_BYTES_MAX).await?;
+    let (mut request, mut turn) = frames::decode_claiming::<Box<SyncCall>>(node, body, REQUEST_BYTES_MAX).await?;
     if request.base().is_some_and(|request| is_of_first_release(&headers, request)) {
         let detail = "this edge runs release 0.1.0: upgrade it, which keeps its unsent changes (another client must send a \
                       secret or a User-Agent)";

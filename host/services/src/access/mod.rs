@@ -7,6 +7,7 @@ pub(crate) mod clusters;
 pub mod edges;
 mod issuers;
 pub mod limits;
+pub(crate) mod quota;
 mod receipts;
 mod tickets;
 
@@ -19,7 +20,7 @@ use futures::FutureExt as _;
 use futures::future::{self, BoxFuture};
 use parking_lot::Mutex;
 use skerry_api::access::{Freshness, Principal, Principals, Proof};
-use skerry_channel::rights::{Right, Rights};
+use skerry_channel::rights::{Right, Rights, Terms};
 use skerry_channel::token::{Token, TokenHash, TokenId};
 use skerry_model::env::Random;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
@@ -142,6 +143,9 @@ impl AccessService {
 
     /// Older nodes cannot read all rights.
     async fn await_format_for(&self, rights: &Rights) -> Result<(), Problem> {
+        if *rights.terms() != Terms::NONE {
+            self.0.node.await_format(Format::CUSTODY, "tenant claims and quotas").await?;
+        }
         if !fit_older_nodes(rights) {
             self.0.node.await_format(Format::SELECTORS, "selectors, required claims and more than 64 rights").await?;
         }

@@ -14,7 +14,7 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 use reqwest::Url;
-use tokio::sync::Semaphore;
+use skerry_pool::{Pool, PoolName, Size};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -147,7 +147,7 @@ pub struct Store {
     root: Path,
     key: Option<Arc<Key>>,
     /// Requests that the store has not answered, also those for which nobody waits any more.
-    requests: Arc<Semaphore>,
+    requests: Pool,
     medium: Medium,
     /// Where the root is, if it is a folder of this machine.
     folder: Option<Arc<PathBuf>>,
@@ -185,7 +185,7 @@ impl Store {
             objects,
             root,
             key: None,
-            requests: Arc::new(Semaphore::new(STORE_REQUESTS_MAX)),
+            requests: Pool::new(PoolName::Store, Size::of(STORE_REQUESTS_MAX)),
             medium: Medium::Folder,
             folder: None,
         }
@@ -392,7 +392,7 @@ impl Store {
         T: Send + 'static,
         F: Future<Output = object_store::Result<T>> + Send + 'static,
     {
-        let turn = self.within(object, bytes, async { Ok(Arc::clone(&self.requests).acquire_owned().await) }).await?;
+        let turn = self.within(object, bytes, async { Ok(self.requests.take(1).await) }).await?;
         let work = request(Arc::clone(&self.objects));
         let answer = tokio::spawn(async move {
             let _turn = turn;

@@ -13,6 +13,7 @@ use skerry_api::access::Principal;
 use skerry_api::attachments::{Answer, FileId, Naming, unavailable};
 use skerry_channel::authority::Scope;
 use skerry_model::attachment::Attachment;
+use skerry_model::compat::reason::Reason;
 use skerry_model::request::Address;
 use skerry_store::{Direction, KeyRange};
 use tokio::time::timeout;
@@ -21,6 +22,7 @@ use super::limits::{COPY_REQUEST_POLL, COPY_WAIT_MAX};
 use super::naming::{history_of, is_withheld, unproven_of};
 use super::transfer::{FileUser, Holder, Supply};
 use super::{AttachmentService, read_rows};
+use crate::access::quota::Quota;
 use crate::archive::files::LocatedFile;
 use crate::archive::limits::{COPIED_PARTS_MAX, FILES_STEP};
 use crate::evaluate::attachments::{Depth, NEWEST, NameHistory, unproven_writers};
@@ -97,13 +99,17 @@ impl AttachmentService {
         };
         let copy_all = async {
             for name in waiting.clone() {
-                // After a failure, the job tries again and reports it.
-                if holder.copy_from_source(&requester, name).await == Ok(true) {
-                    waiting.remove(&name);
+                match holder.copy_from_source(&requester, name).await {
+                    Ok(true) => drop(waiting.remove(&name)),
+                    Err(problem) if Reason::of(&problem) == Some(Reason::OverQuota) => return Err(problem),
+                    // After a failure, the job tries again and reports it.
+                    Ok(false) | Err(_) => {}
                 }
             }
+            Ok(())
         };
-        if timeout(COPY_WAIT_MAX, copy_all).await.is_ok() && waiting.is_empty() {
+        timeout(COPY_WAIT_MAX, copy_all).await.unwrap_or(Ok(()))?;
+        if waiting.is_empty() {
             return Ok(());
         }
         let note = FileNote::RequestCopies { requester, document: holder.id, names: Vec::from_iter(waiting) };
@@ -136,6 +142,7 @@ impl AttachmentService {
                 shard,
                 id: request.document.clone(),
                 as_of: NEWEST,
+                quota: Quota::of_writer(&request.requester.writer, &request.requester.rights),
             };
             let has_file = match holder.row(request.name).await? {
                 Some(row) => row.is_complete() && unproven_of(shard, &row).await?.is_empty(),
@@ -200,7 +207,7 @@ impl Holder<'_> {
         let supply = Supply::Bytes(&requester.writer);
         let (upload, missing) = self.offer(&objects, &new, supply).await?;
         let copy_part = async |part| {
-            let _permit = service.archive.files().uploaded.acquire().await;
+            let _permit = service.archive.files().uploaded.take(1).await;
             self.put(&objects, upload, part, &service.read_part(&objects, &source, part).await?.bytes).await
         };
         stream::iter(missing).map(Ok).try_for_each_concurrent(COPIED_PARTS_MAX, copy_part).await?;

@@ -19,11 +19,13 @@ mod limits;
 mod links;
 mod moving;
 mod naming;
+mod quota;
 mod reading;
 mod setting;
 mod status;
 mod transfer;
 mod verify;
+mod whole;
 
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;

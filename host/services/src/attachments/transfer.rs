@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use skerry_api::access::{Needed, Principal, Proof, authorize};
 use skerry_api::attachments::routes::FileService;
@@ -12,17 +10,17 @@ use skerry_api::attachments::{
     Answer, FileCall, FileId, FileReply, FileRequest, Naming, Parts, not_named, not_offered, unavailable,
 };
 use skerry_channel::authority::{Scope, Signature};
-use skerry_model::attachment::{Attachment, FileHasher, PartList};
+use skerry_model::attachment::{Attachment, PartList};
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Consistency, Moment};
 use skerry_model::{Scn, VersionId};
-use tokio::time::timeout;
 
-use super::limits::{BEGUN_PARTS_MAX, ROW_CHANGES_MAX, UPLOAD_TIME_MAX};
+use super::limits::{BEGUN_PARTS_MAX, ROW_CHANGES_MAX};
 use super::naming::{has_key, is_withheld, may_name, unproven_of};
+use super::quota::check_row;
 use super::{AttachmentService, read_rows};
+use crate::access::quota::Quota;
 use crate::archive::files::{FileFolder, LocatedFile, PartCheck, UploadAt};
-use crate::archive::limits::COPIED_PARTS_MAX;
 use crate::documents::requests::collection_at;
 use crate::evaluate::attachments::NEWEST;
 use crate::node::Shard;
@@ -62,6 +60,8 @@ pub(super) struct Holder<'a> {
     pub(super) shard: &'a Shard,
     pub(super) id: DocumentId,
     pub(super) as_of: VersionId,
+    /// Of the user for whom files are stored.
+    pub(super) quota: Option<Quota>,
 }
 
 /// What an offer proves about its sender.
@@ -99,40 +99,15 @@ impl FileService for AttachmentService {
         })
     }
 
-    fn attach<'a>(&'a self, sender: &'a Principal, at: Address, parts: Parts<'a>) -> BoxFuture<'a, Answer<Attachment>> {
+    fn check_quota<'a>(&'a self, sender: &'a Principal, bytes: u64) -> BoxFuture<'a, Answer<()>> {
         Box::pin(async move {
-            let holder = self.holder(FileUser::Client(sender), at, None).await?;
-            holder.check_writer(true).await?;
-            let objects = self.store().await?;
-            let upload = holder.new_upload();
-            let stored = async {
-                let mut hasher = FileHasher::default();
-                let numbered = parts.and_then(|bytes| std::future::ready(hasher.add(&bytes).map(|part| (part, bytes))));
-                let permits = &self.archive.files().uploaded;
-                let permitted = numbered.and_then(|part| async { Ok((part, permits.acquire().await)) });
-                let holder = &holder;
-                let objects = &objects;
-                let put = |((part, bytes), permit): ((usize, Bytes), _)| async move {
-                    let _permit = permit;
-                    holder.put(objects, upload, part, &bytes).await
-                };
-                permitted.try_for_each_concurrent(COPIED_PARTS_MAX, put).await?;
-                self.node.be_current(holder.shard, Some(&holder.at)).await?;
-                holder.check_writer(true).await.map(|()| hasher.finish())
-            };
-            let (name, list) = match timeout(UPLOAD_TIME_MAX, stored)
-                .await
-                .unwrap_or_else(|_| Err(unavailable("the upload took more than a day")))
-            {
-                Ok(stored) => stored,
-                Err(problem) => {
-                    holder.discard(&objects, upload).await;
-                    return Err(problem);
-                }
-            };
-            let new = holder.new_row(name, list, upload).await?;
-            holder.adopt(&objects, new, Supply::Bytes(sender.signature().name())).await.map(|()| name)
+            let Some(quota) = Quota::of(sender) else { return Ok(()) };
+            quota.check(quota.used_now(&self.node).await?, bytes)
         })
+    }
+
+    fn attach<'a>(&'a self, sender: &'a Principal, at: Address, parts: Parts<'a>) -> BoxFuture<'a, Answer<Attachment>> {
+        Box::pin(self.upload_whole(sender, at, parts))
     }
 }
 
@@ -191,12 +166,19 @@ impl AttachmentService {
             return Err(Problem::new(ProblemKind::NotAllowed, format!("{} is a local collection", at.collection)));
         }
         let as_of = as_of.map_or(NEWEST, |version| VersionId::last_of(version.scn));
-        Ok(Holder { service: self, sender, shard, id: (collection, at.key.clone()), at, as_of })
+        let quota = match sender {
+            FileUser::Client(sender) => Quota::of(sender),
+            FileUser::Core => None,
+        };
+        Ok(Holder { service: self, sender, shard, id: (collection, at.key.clone()), at, as_of, quota })
     }
 }
 
 impl Supply<'_> {
     fn record_in(self, row: &mut StoredFile, is_new: bool) {
+        if is_new && let Self::Bytes(writer) | Self::List(Some(writer)) = self {
+            row.uploader = Some(WriterHash::of(writer));
+        }
         match self {
             Self::Bytes(writer) => {
                 // Those who have only begun the upload have proved nothing.
@@ -221,14 +203,8 @@ impl Holder<'_> {
         LocatedFile { shard: self.shard.id, at: self.at.clone(), row }
     }
 
-    /// Deletes an upload that no row names. If that fails, garbage collection does.
-    async fn discard(&self, objects: &FileFolder, upload: Upload) {
-        let deleted = async {
-            self.service.archive.deleter(objects).await?.delete(UploadAt { shard: self.shard.id, upload }).await
-        };
-        if let Err(problem) = deleted.await {
-            tracing::warn!(%problem, "the objects of an unused upload stay in the store");
-        }
+    pub(super) async fn discard(&self, objects: &FileFolder, upload: Upload) {
+        self.service.discard(objects, UploadAt { shard: self.shard.id, upload }).await;
     }
 
     pub(super) async fn row(&self, name: Attachment) -> Answer<Option<StoredFile>> {
@@ -251,11 +227,12 @@ impl Holder<'_> {
             suppliers: Vec::new(),
             last_named: None,
             vouched: BTreeSet::new(),
+            uploader: None,
         })
     }
 
     /// The hash fixes the bytes of a named file. So a writer who has handed the document over may still deliver them.
-    async fn check_writer(&self, will_name: bool) -> Answer<()> {
+    pub(super) async fn check_writer(&self, will_name: bool) -> Answer<()> {
         let (Self { at, shard, .. }, (collection, key)) = (self, self.id.clone());
         let (head, newest) = read_rows(shard, move |rows| read::newest(rows, collection, &key)).await?.unzip();
         if let FileUser::Client(sender) = self.sender {
@@ -368,6 +345,15 @@ impl Holder<'_> {
             if self.shard.state.catalog().format >= Format::CUSTODY {
                 supply.record_in(&mut wanted, stored.is_none());
             }
+            if let Some(quota) = &self.quota {
+                match &stored {
+                    None => {
+                        stored = self.begin_within(quota, wanted).await?;
+                        continue;
+                    }
+                    Some(row) => self.confirm_within(quota, objects, row).await?,
+                }
+            }
             // A writer who attaches a file again repairs it.
             let is_repeat = matches!(self.sender, FileUser::Client(_)) && !wanted.objects.is_empty();
             let check = if is_repeat { PartCheck::Hash } else { PartCheck::Size };
@@ -425,7 +411,7 @@ impl Holder<'_> {
     }
 
     /// Completes the file from an upload that has all parts, and no row yet.
-    async fn adopt(&self, objects: &FileFolder, new: StoredFile, supply: Supply<'_>) -> Answer<()> {
+    pub(super) async fn adopt(&self, objects: &FileFolder, new: StoredFile, supply: Supply<'_>) -> Answer<()> {
         let lost = || unavailable("the store has lost parts of the file: try again");
         let (upload, mut missing) = self.offer(objects, &new, supply).await?;
         if upload != new.upload {
@@ -455,6 +441,9 @@ impl Holder<'_> {
             let mut proven = row;
             proven.add_supplier(sender.signature().name());
             return self.service.change(self.shard, FileChange::Put(proven)).await.map(drop);
+        }
+        if let Some(quota) = self.quota.as_ref().filter(|_| !row.is_complete()) {
+            check_row(quota, quota.used(&self.service.node).await?, &row)?;
         }
         let objects = self.service.store().await?;
         self.put(&objects, row.upload, part, bytes).await?;

@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use skerry_channel::authority::Authority;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{WriteRequest, Written};
+use skerry_pool::Tenant;
 use tokio::sync::oneshot;
 
 use crate::documents::limits::{DOCUMENT_QUEUE_BYTES_MAX, DOCUMENT_QUEUE_MAX};
@@ -38,6 +39,7 @@ impl Queue {
 pub(super) struct QueuedWrite {
     pub(super) request: WriteRequest,
     pub(super) authority: Authority,
+    pub(super) tenant: Tenant,
     pub(super) answer: oneshot::Sender<WriteAnswer>,
     /// How much the write counts towards the limit of its queue.
     pub(super) bytes: usize,

@@ -15,6 +15,7 @@ use skerry_model::request::{
     Written,
 };
 use skerry_model::{CollectionName, DocumentKey, Scn, VersionId};
+use skerry_pool::Tenant;
 use skerry_store::OrderedStore;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -253,7 +254,8 @@ impl DocumentService {
     ) -> Result<Written, Refused> {
         let collection = self.collection_here(shard, &at.collection).await?;
         let (answer, answered) = oneshot::channel();
-        let write = QueuedWrite { bytes: size_of(&request.write), request, authority, answer };
+        let write =
+            QueuedWrite { bytes: size_of(&request.write), request, authority, tenant: Tenant::current(), answer };
         self.submit(shard, (collection, at.key), write);
         answered.await.unwrap_or_else(|_dropped| Err(unknown_outcome().into()))
     }

@@ -47,12 +47,11 @@ impl DocumentService {
             let mut batch = self.queues.dequeue(&id);
             // A client that went away before its write was evaluated no longer wants the write.
             batch.retain(|waiting| !waiting.answer.is_closed());
-            if batch.is_empty() {
-                continue;
-            }
+            let Some(tenant) = batch.first().map(|first| first.tenant.clone()) else { continue };
+            let writing = tenant.scope(async { self.write_batch(&write?, &id, &mut batch).await });
             // A panic must not end this task, or later writes would wait forever. The writes of this batch are answered
             // with an unknown outcome.
-            match AssertUnwindSafe(async { self.write_batch(&write?, &id, &mut batch).await }).catch_unwind().await {
+            match AssertUnwindSafe(writing).catch_unwind().await {
                 Ok(Ok(responses)) => {
                     self.queues.requeue(&id, batch.split_off(responses.len()));
                     for (waiting, response) in batch.into_iter().zip(responses) {

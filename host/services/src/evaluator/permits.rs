@@ -5,19 +5,19 @@
 //!
 //! Plugins may be slow, so they get nothing of that. Each plugin version has one thread of its own, and all share a few
 //! spare ones. After an evaluation in which the plugin failed, its permit stays taken for a while.
+//!
+//! All of these are pools, so tenants take turns, and one more thread serves the others while one tenant keeps all busy.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures::future::Either;
 use skerry_model::PluginDigest;
 use skerry_model::memory::MemoryBudget;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use skerry_pool::{Claim, Pool, PoolName, PoolsByKey, Size, Tenant};
 use tokio::time::{Instant, sleep};
 
 use super::NodePlugins;
 use crate::env::executor::{Executor, compute, compute_apart};
-use crate::env::slots::{HeldSlot, Slots};
 use crate::evaluate::Health;
 use crate::evaluator::limits::{
     BUDGET_BYTES_PER_EVALUATION, EVALUATIONS_OF_A_PLUGIN, HEAVY_EVALUATION_MIN, HEAVY_EVALUATIONS, HEAVY_WEIGHT_MAX,
@@ -28,19 +28,18 @@ const THREAD_WEIGHT: usize = HEAVY_WEIGHT_MAX / HEAVY_EVALUATIONS;
 
 /// The right to run one evaluation. It lasts until the evaluation has ended, even if nobody waits for it any more.
 pub(crate) struct Permit {
-    plugins: Option<(PluginPermit, PluginThread)>,
-    heavy: Option<OwnedSemaphorePermit>,
+    /// With the claim on a thread.
+    plugins: Option<(PluginPermit, Claim)>,
+    heavy: Option<Claim>,
 }
 
 /// The permit to call some plugin versions. An evaluation with several of them takes no permit of a single one.
 struct PluginPermit {
-    held: HeldSlot<BTreeSet<PluginDigest>>,
+    held: Claim,
     digests: BTreeSet<PluginDigest>,
     began: Instant,
     failures: u64,
 }
-
-type PluginThread = Either<HeldSlot<Option<PluginDigest>>, OwnedSemaphorePermit>;
 
 /// Runs the evaluations of a node, and the plugins in them. Cheap to clone.
 #[derive(Clone)]
@@ -51,14 +50,14 @@ struct Inner {
     plugins: Arc<NodePlugins>,
     health: Arc<Health>,
     /// Evaluations that one version of a plugin may run at once.
-    plugin_permits: Slots<BTreeSet<PluginDigest>>,
+    plugin_permits: PoolsByKey<BTreeSet<PluginDigest>>,
     /// `None` is the thread for evaluations with several plugins.
-    own_threads: Slots<Option<PluginDigest>>,
-    spare_threads: Arc<Semaphore>,
+    own_threads: PoolsByKey<Option<PluginDigest>>,
+    spare_threads: Pool,
     /// Bytes and operations of the heavy evaluations that may run at once.
-    heavy_permits: Arc<Semaphore>,
+    heavy_permits: Pool,
     /// The same for evaluations with plugins. They need it only above the share of one thread.
-    heavy_plugin_permits: Arc<Semaphore>,
+    heavy_plugin_permits: Pool,
 }
 
 /// How many of the wanted evaluations the memory budget allows at once.
@@ -74,11 +73,11 @@ impl Evaluator {
             executor,
             plugins: Arc::new(plugins),
             health: Arc::default(),
-            plugin_permits: Slots::new(EVALUATIONS_OF_A_PLUGIN),
-            own_threads: Slots::new(1),
-            spare_threads: Arc::new(Semaphore::new(affordable(SPARE_PLUGIN_THREADS))),
-            heavy_plugin_permits: Arc::new(Semaphore::new(HEAVY_WEIGHT_MAX)),
-            heavy_permits: Arc::new(Semaphore::new(HEAVY_WEIGHT_MAX)),
+            plugin_permits: PoolsByKey::new(PoolName::Plugins, Size::of(EVALUATIONS_OF_A_PLUGIN)),
+            own_threads: PoolsByKey::new(PoolName::Plugins, Size::without_reserve(1)),
+            spare_threads: Pool::new(PoolName::Plugins, Size::of(affordable(SPARE_PLUGIN_THREADS))),
+            heavy_plugin_permits: Pool::new(PoolName::Plugins, Size::without_reserve(HEAVY_WEIGHT_MAX)),
+            heavy_permits: Pool::new(PoolName::Threads, Size::without_reserve(HEAVY_WEIGHT_MAX)),
         }))
     }
 
@@ -111,12 +110,13 @@ impl Evaluator {
             };
         }
         // An evaluation that waits for a resting plugin must hold nothing that other plugins need.
-        let held = self.0.plugin_permits.hold(plugins.clone()).await;
+        let held = self.0.plugin_permits.of(plugins.clone()).take(1).await;
         let heavy = heavy_permit(&self.0.heavy_plugin_permits, weight, THREAD_WEIGHT).await;
+        let own_thread = self.0.own_threads.of(plugins.first().copied().filter(|_| plugins.len() == 1));
         let thread = tokio::select! {
             biased;
-            own = self.0.own_threads.hold(plugins.first().copied().filter(|_| plugins.len() == 1)) => Either::Left(own),
-            Ok(spare) = Arc::clone(&self.0.spare_threads).acquire_owned() => Either::Right(spare),
+            own = own_thread.take(1) => own,
+            spare = self.0.spare_threads.take(1) => spare,
         };
         let permit = PluginPermit { held, began: Instant::now(), failures: self.failures(&plugins), digests: plugins };
         Permit { plugins: Some((permit, thread)), heavy }
@@ -133,13 +133,13 @@ impl Evaluator {
         }
         let evaluator = self.clone();
         // If the client goes away, the evaluation still runs to its end and keeps its permit until then.
-        let working = tokio::spawn(async move {
+        let working = tokio::spawn(Tenant::carry(async move {
             let Permit { plugins, heavy: _heavy } = permit;
             let Some((plugins, _thread)) = plugins else { return compute(&*evaluator.0.executor, job).await };
             let computed = compute_apart(&*evaluator.0.executor, job).await;
             evaluator.end_permit(plugins);
             computed
-        });
+        }));
         working.await.ok().flatten()
     }
 
@@ -160,11 +160,10 @@ impl Evaluator {
     }
 }
 
-async fn heavy_permit(permits: &Arc<Semaphore>, weight: usize, weight_min: usize) -> Option<OwnedSemaphorePermit> {
+async fn heavy_permit(permits: &Pool, weight: usize, weight_min: usize) -> Option<Claim> {
     if weight < weight_min {
         return None;
     }
     let share = weight.clamp(HEAVY_WEIGHT_MAX / affordable(HEAVY_EVALUATIONS), HEAVY_WEIGHT_MAX);
-    let share = u32::try_from(share).expect("limits.rs keeps it small");
-    Some(Arc::clone(permits).acquire_many_owned(share).await.expect("the semaphore is never closed"))
+    Some(permits.take(share).await)
 }

@@ -1,7 +1,7 @@
 //! Admission control. After an outage all edges return at once, and one write can wake them all.
 //!
 //! Each request in progress has a *seat*, which stands for its connection and its memory. Its work waits for a *turn*, in the order
-//! of arrival, so the node's other queues stay short. Only a few hellos wait among that work. So further edges come in as fast as the
+//! of arrival within its tenant, so the node's other queues stay short. Only a few hellos wait among that work. So further edges come in as fast as the
 //! earlier ones finish, and wait where it costs least.
 
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 use skerry_api::limits::LARGE_REQUEST_BYTES_MIN;
 use skerry_channel::call::SyncCall;
 use skerry_channel::message::{Push, Request};
-use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::problem::Problem;
+use skerry_pool::{Claim, Pool, PoolName, Size};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -24,14 +25,18 @@ use super::limits::{
 
 /// A full node has one spare seat in this many, for requests that do not wait for changes. Hellos get half of them.
 const SPARE_ONE_IN: usize = 16;
+/// The reserve for the edges of other tenants. Together with the spare seats, it leaves connections for other clients.
+const RESERVE_ONE_IN: usize = 32;
 
 pub(super) struct AdmissionControl {
     seats: AtomicUsize,
+    /// The seats that are not spare.
+    regular_seats: Pool,
     /// The seats of each user and each enrolled edge.
     held: Mutex<BTreeMap<Arc<str>, usize>>,
-    pushes: Semaphore,
-    reads: Semaphore,
-    hellos: Semaphore,
+    pushes: Pool,
+    reads: Pool,
+    hellos: Pool,
     wakes: Semaphore,
     /// When the last edge returns that found no room.
     last_return: Mutex<Option<Instant>>,
@@ -40,15 +45,15 @@ pub(super) struct AdmissionControl {
 
 impl Default for AdmissionControl {
     fn default() -> Self {
-        let [pushes, reads, hellos, wakes] =
-            [PUSH_TURNS as usize, READ_TURNS as usize, HELLO_TURNS, WAKE_TURNS].map(Semaphore::new);
+        let pool = |limit| Pool::new(PoolName::Sync, Size::of(limit));
         Self {
             seats: AtomicUsize::new(0),
+            regular_seats: pool(0),
             held: Mutex::default(),
-            pushes,
-            reads,
-            hellos,
-            wakes,
+            pushes: pool(PUSH_TURNS),
+            reads: pool(READ_TURNS),
+            hellos: pool(HELLO_TURNS),
+            wakes: Semaphore::new(WAKE_TURNS),
             last_return: Mutex::default(),
             warned: Mutex::default(),
         }
@@ -60,6 +65,7 @@ pub(super) struct Seat<'a> {
     holder: Option<&'a Arc<str>>,
     count: usize,
     pub(super) is_spare: bool,
+    _regular: Option<Claim>,
     pub(super) is_crowded: bool,
 }
 
@@ -96,9 +102,13 @@ impl AdmissionControl {
         let held = holder.map(|holder| {
             *self.held.lock().entry(Arc::clone(holder)).and_modify(|held| *held += count).or_insert(count)
         });
-        let edges = if held > Some(HOLDER_SEATS_MAX) { edges / 2 } else { edges };
-        let seat =
-            Seat { control: self, holder, count, is_spare: taken >= edges, is_crowded: taken >= CROWDED_EDGES_MIN };
+        // The limit of open files can change while the node runs.
+        self.regular_seats.resize(Size { limit: edges, reserve: edges / RESERVE_ONE_IN });
+        let is_greedy = held > Some(HOLDER_SEATS_MAX) && taken >= edges / 2;
+        let edges = if is_greedy { edges / 2 } else { edges };
+        let regular = if is_greedy { None } else { self.regular_seats.try_take(count) };
+        let is_crowded = taken >= CROWDED_EDGES_MIN;
+        let seat = Seat { control: self, holder, count, is_spare: regular.is_none(), _regular: regular, is_crowded };
         if seat.is_spare
             && let warned = &mut *self.warned.lock()
             && warned.is_none_or(|at| at.elapsed() >= FULL_LOGGED_EVERY)
@@ -115,22 +125,26 @@ impl AdmissionControl {
         } else {
             SPARE_ONE_IN
         });
-        if taken < edges + spare { Ok(seat) } else { Err(full()) }
+        if !seat.is_spare || taken < edges + spare { Ok(seat) } else { Err(self.full()) }
+    }
+
+    pub(super) fn full(&self) -> Problem {
+        self.regular_seats.refusal("this node has reached its limit of edges, which follows from --memory and its open files: try another node")
     }
 
     /// Waits behind the pushes and reads that wait now.
     pub(super) async fn enter(&self) -> Result<(), Problem> {
         let entering = async {
-            let _turn = self.hellos.acquire().await;
-            drop(self.pushes.acquire().await);
-            drop(self.reads.acquire().await);
+            let _turn = self.hellos.take(1).await;
+            drop(self.pushes.take(1).await);
+            drop(self.reads.take(1).await);
             self.wake().await;
         };
-        timeout(TURN_WAIT_MAX, entering).await.map_err(|_| busy())
+        timeout(TURN_WAIT_MAX, entering).await.map_err(|_| busy(&self.hellos))
     }
 
     /// Runs a request that may write, with the [`turns_for`] it.
-    pub(super) async fn write<F: Future>(&self, turns: u32, work: impl FnOnce() -> F) -> Result<F::Output, Problem> {
+    pub(super) async fn write<F: Future>(&self, turns: usize, work: impl FnOnce() -> F) -> Result<F::Output, Problem> {
         in_turn((&self.pushes, turns), Instant::now(), work).await
     }
 
@@ -161,12 +175,13 @@ impl AdmissionControl {
 
 /// `work` makes its future only in its turn, because that takes tens of kilobytes.
 async fn in_turn<F: Future>(
-    (turns, count): (&Semaphore, u32),
+    (turns, count): (&Pool, usize),
     waits_since: Instant,
     work: impl FnOnce() -> F,
 ) -> Result<F::Output, Problem> {
-    let deadline = Some(waits_since + TURN_WAIT_MAX).filter(|deadline| Instant::now() < *deadline).ok_or_else(busy)?;
-    let turn = timeout_at(deadline, turns.acquire_many(count)).await.map_err(|_| busy())?;
+    let deadline =
+        Some(waits_since + TURN_WAIT_MAX).filter(|deadline| Instant::now() < *deadline).ok_or_else(|| busy(turns))?;
+    let turn = timeout_at(deadline, turns.take(count)).await.map_err(|_| busy(turns))?;
     let mut work = Box::pin(work());
     if let Ok(done) = timeout(TURN_MAX, &mut work).await {
         return Ok(done);
@@ -175,8 +190,8 @@ async fn in_turn<F: Future>(
     Ok(work.await)
 }
 
-pub(super) fn turns_for(call: &SyncCall) -> u32 {
-    u32::try_from(1 + changes_in(call).count() / CHANGES_PER_TURN).unwrap_or(u32::MAX).min(TURNS_PER_PUSH_MAX)
+pub(super) fn turns_for(call: &SyncCall) -> usize {
+    (1 + changes_in(call).count() / CHANGES_PER_TURN).min(TURNS_PER_PUSH_MAX)
 }
 
 fn changes_in(call: &SyncCall) -> impl Iterator<Item = &Bytes> {
@@ -188,14 +203,8 @@ fn changes_in(call: &SyncCall) -> impl Iterator<Item = &Bytes> {
     pushes.iter().flat_map(|push| &push.changes)
 }
 
-pub(super) fn full() -> Problem {
-    let detail =
-        "this node has reached its limit of edges, which follows from --memory and its open files: try another node";
-    Problem::new(ProblemKind::Overloaded, detail)
-}
-
-fn busy() -> Problem {
-    Problem::new(ProblemKind::Overloaded, "many edges are syncing with this node at once: try again")
+fn busy(turns: &Pool) -> Problem {
+    turns.refusal("many edges are syncing with this node at once: try again")
 }
 
 #[cfg(test)]
@@ -204,6 +213,7 @@ mod tests {
 
     use futures::future::join_all;
     use skerry_model::{ShardId, Timeline};
+    use skerry_pool::Tenant;
     use tokio::time::sleep;
 
     use super::*;
@@ -231,6 +241,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn the_push_of_another_tenant_passes_those_that_wait() {
+        let control = AdmissionControl::default();
+        let other = Tenant::named("other".into()).scope(beginnings(&control, 1, STEP));
+        let (greedy, other) = tokio::join!(biased; beginnings(&control, 100, STEP), other);
+        assert_eq!((greedy[99], other[0]), (Some(24 * STEP), Some(Duration::ZERO)));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn stuck_pushes_give_up_their_turns_and_nobody_waits_for_ever() {
         let pushes = beginnings(&AdmissionControl::default(), 120, 10 * TURN_WAIT_MAX).await;
         assert_eq!((pushes[4], pushes[119]), (Some(TURN_MAX), None));
@@ -247,8 +265,11 @@ mod tests {
         let seats = [Some(&user), None]
             .map(|holder| Vec::from_iter(std::iter::from_fn(|| control.seat(&request, holder, 1_600).ok())));
         let counts = seats.each_ref().map(|seats| (seats.iter().filter(|seat| !seat.is_spare).count(), seats.len()));
-        assert_eq!(counts, [(800, 850), (750, 850)]);
-        drop(seats);
+        assert_eq!(counts, [(800, 850), (800, 850)]);
+        let other = || Vec::from_iter(std::iter::from_fn(|| control.seat(&request, None, 1_600).ok()));
+        let of_other_tenant = Tenant::named("other".into()).sync_scope(other);
+        assert_eq!(of_other_tenant.iter().filter(|seat| !seat.is_spare).count(), 25);
+        drop((seats, of_other_tenant));
         assert_eq!((control.seats(), control.held.lock().len()), (0, 0));
     }
 

@@ -2,18 +2,23 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use skerry_channel::message::{Push, Pushed};
 use skerry_channel::rights::Rights;
 use skerry_channel::user::User;
 use skerry_model::engine::Delta;
 use skerry_model::problem::Problem;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::SyncService;
 use super::automerge::AutomergeDocument;
+use super::frames::decode_claiming;
+use super::limits::LARGE_FRAMES_MAX;
 use crate::documents::requests::authority_without_roles;
 use crate::messages::sync::Contact;
-use crate::node::Shard;
 use crate::node::refused::Refused;
+use crate::node::{Node, Shard};
 
 /// A [`Contact`] cannot get a further field, so the application follows the edge's version in the same text.
 const BEFORE_APP: char = '\u{1f}';
@@ -22,6 +27,18 @@ const BEFORE_APP: char = '\u{1f}';
 const BEFORE_USER: char = '\u{1e}';
 
 /// Neither text may have control characters.
+/// Decodes a frame of at most `bytes_max` bytes. A large one comes with a permit, which the caller keeps while it needs the
+/// memory.
+pub async fn decode<T: DeserializeOwned + Send + 'static>(
+    node: &Node,
+    body: Bytes,
+    bytes_max: usize,
+) -> Result<(T, Option<SemaphorePermit<'static>>), Problem> {
+    static PERMITS: Semaphore = Semaphore::const_new(LARGE_FRAMES_MAX);
+    let (request, claim) = decode_claiming(node, body, bytes_max).await?;
+    Ok((request, if claim.is_some() { PERMITS.acquire().await.ok() } else { None }))
+}
+
 pub(super) fn version_with_app(version: &str, app: &str) -> String {
     format!("{version}{BEFORE_APP}{app}")
 }

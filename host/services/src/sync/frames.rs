@@ -1,7 +1,8 @@
 //! Decodes frames, and keeps those that need several HTTP requests, because a connection is slow or unstable, or a proxy rejects large
 //! bodies. An edge or a linked cluster sends a long frame in parts, and asks for the rest of an answer that was cut off.
 
-use std::sync::Arc;
+use std::ops::Range;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,12 +11,14 @@ use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 use serde::de::DeserializeOwned;
 use skerry_api::limits::{LARGE_REQUEST_BYTES_MIN, MEMORY_TIMEOUT};
+use skerry_api::spool::Spool;
 use skerry_channel::frame;
 use skerry_model::memory::Share;
 use skerry_model::problem::{Problem, ProblemKind};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use skerry_pool::{Claim, Pool, PoolName, Size};
 use tokio::time::{Instant, timeout};
 
+pub use super::compat::decode;
 use crate::env::executor::compute;
 use crate::messages::sync::{FrameAction, FrameCall, FrameSlice};
 use crate::node::Node;
@@ -24,25 +27,24 @@ use crate::sync::limits::{
     LARGE_FRAMES_MAX, SLOWEST_LINE_BYTES_PER_SECOND,
 };
 
-/// One permit for each frame that is large after decompression. Such a frame can arrive as a few compressed bytes.
-static LARGE_FRAMES: Semaphore = Semaphore::const_new(LARGE_FRAMES_MAX);
+/// One unit for each frame that is large after decompression. Such a frame can arrive as a few compressed bytes.
+static LARGE_FRAMES: LazyLock<Pool> = LazyLock::new(|| Pool::new(PoolName::Requests, Size::of(LARGE_FRAMES_MAX)));
 
-/// Decodes a frame of at most `bytes_max` bytes. A large one comes with a permit, which the caller keeps while it needs the
+/// Decodes a frame of at most `bytes_max` bytes. A large one comes with a claim, which the caller keeps while it needs the
 /// memory.
-pub async fn decode<T: DeserializeOwned + Send + 'static>(
+#[doc(hidden)]
+pub async fn decode_claiming<T: DeserializeOwned + Send + 'static>(
     node: &Node,
     body: Bytes,
     bytes_max: usize,
-) -> Result<(T, Option<SemaphorePermit<'static>>), Problem> {
+) -> Result<(T, Option<Claim>), Problem> {
     let (request, turn) = match frame::decode_within(&body, LARGE_REQUEST_BYTES_MIN) {
         // Decodes large frames on other threads, so that heartbeats are not delayed.
         Err(frame::Error::TooLarge { .. } | frame::Error::Bomb { .. }) => {
-            let busy = |_elapsed| {
-                Problem::new(ProblemKind::Overloaded, "this node is processing too many large frames: try again")
-            };
-            let turn = timeout(MEMORY_TIMEOUT, LARGE_FRAMES.acquire()).await.map_err(busy)?;
+            let busy = |_elapsed| LARGE_FRAMES.refusal("this node is processing too many large frames: try again");
+            let turn = timeout(MEMORY_TIMEOUT, LARGE_FRAMES.take(1)).await.map_err(busy)?;
             let decoded = compute(node.readers(), move || frame::decode_within(&body, bytes_max)).await;
-            (decoded.ok_or_else(failed)?, turn.ok())
+            (decoded.ok_or_else(failed)?, Some(turn))
         }
         decoded => (decoded, None),
     };
@@ -75,7 +77,49 @@ pub struct Frames {
 struct ArrivingFrame {
     /// Length of the complete frame.
     length: usize,
-    bytes: Arc<Mutex<Vec<u8>>>,
+    bytes: Arc<Mutex<ArrivedBytes>>,
+}
+
+/// A long frame comes in parts because its line is slow. So it waits in the spool, where it displaces no other frame.
+enum ArrivedBytes {
+    InMemory(Vec<u8>),
+    Spooled(Spool),
+}
+
+impl ArrivedBytes {
+    fn len(&self) -> usize {
+        match self {
+            Self::InMemory(bytes) => bytes.len(),
+            Self::Spooled(spool) => spool.length(),
+        }
+    }
+
+    /// If the disk fails, the frame stays in memory from then on, and its sender begins again.
+    fn extend(&mut self, more: &[u8]) {
+        match self {
+            Self::InMemory(bytes) => bytes.extend_from_slice(more),
+            Self::Spooled(spool) => {
+                if let Err(problem) = spool.append(more) {
+                    self.give_up(&problem);
+                }
+            }
+        }
+    }
+
+    /// The bytes in a range, as far as there are any. `None` if the disk fails.
+    fn read(&mut self, range: Range<usize>) -> Option<Bytes> {
+        match self {
+            Self::InMemory(bytes) => bytes.get(range.start..range.end.min(bytes.len())).map(Bytes::copy_from_slice),
+            Self::Spooled(spool) => {
+                spool.read(range).inspect_err(|problem| self.give_up(problem)).ok().map(Bytes::from)
+            }
+        }
+    }
+
+    fn give_up(&mut self, problem: &Problem) {
+        tracing::warn!(%problem, "the beginning of a long frame is lost");
+        *self = Self::InMemory(Vec::new());
+    }
 }
 
 struct HeldFrames<F> {
@@ -154,8 +198,12 @@ impl Frames {
         let (key, mut arriving) = (self.key(digest), self.arriving.lock());
         let known = arriving.get(&key).filter(|known| known.length == length);
         FramePart(known.unwrap_or_else(|| {
-            let new = ArrivingFrame { length, bytes: Arc::default() };
-            arriving.insert(key, new.clone(), length);
+            let (bytes, weight) = match (length > LARGE_REQUEST_BYTES_MIN).then(|| Spool::new(length)).flatten() {
+                Some(spool) => (ArrivedBytes::Spooled(spool), LARGE_REQUEST_BYTES_MIN),
+                None => (ArrivedBytes::InMemory(Vec::new()), length),
+            };
+            let new = ArrivingFrame { length, bytes: Arc::new(Mutex::new(bytes)) };
+            arriving.insert(key, new.clone(), weight);
             new
         }))
     }
@@ -185,18 +233,16 @@ impl Frames {
     /// Answers another node, for any route that shares this memory.
     pub(super) fn answer_call(&self, FrameCall { route, digest, action }: &FrameCall) -> Option<FrameSlice> {
         let key = [route.as_str(), digest].concat();
-        let slice = |held: &[u8], length, from| {
-            let rest = held.get(from..).filter(|rest: &&[u8]| !rest.is_empty())?;
-            Some(FrameSlice { length, bytes: Bytes::copy_from_slice(&rest[..rest.len().min(FRAME_SLICE_BYTES_MAX)]) })
-        };
+        let slice = |bytes: Bytes, length| (!bytes.is_empty()).then_some(FrameSlice { length, bytes });
+        let end = |from: usize| from.saturating_add(FRAME_SLICE_BYTES_MAX);
         match *action {
             FrameAction::ReadRequest { length, from } => {
                 let known = self.arriving.lock().get(&key).filter(|known| known.length == length)?;
-                slice(&known.bytes.lock(), length, from)
+                slice(known.bytes.lock().read(from..end(from))?, length)
             }
             FrameAction::ReadAnswer { from } => {
                 let answer = self.answers.lock().get(&key)?;
-                slice(&answer, answer.len(), from)
+                slice(answer.slice_ref(answer.get(from..end(from).min(answer.len()))?), answer.len())
             }
             FrameAction::ForgetRequest => {
                 self.arriving.lock().cache.remove(&key);
@@ -215,7 +261,7 @@ impl FramePart {
         let known = held.len().checked_sub(at).filter(|known| *known < bytes.len());
         if let Some(known) = known {
             let room = self.0.length - held.len();
-            held.extend(bytes[known..].iter().take(room));
+            held.extend(&bytes[known..bytes.len().min(known + room)]);
         }
     }
 
@@ -225,8 +271,8 @@ impl FramePart {
 
     /// The complete frame; `None` while bytes are missing.
     pub fn whole(&self) -> Option<Bytes> {
-        let held = self.0.bytes.lock();
-        (held.len() == self.0.length).then(|| Bytes::copy_from_slice(&held))
+        let mut held = self.0.bytes.lock();
+        if held.len() == self.0.length { held.read(0..self.0.length) } else { None }
     }
 }
 

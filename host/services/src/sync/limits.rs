@@ -72,13 +72,13 @@ pub(crate) const DEMOTED_FIRST_PUSHES_MAX: u32 = 256;
 /// Characters that are kept of the name of an edge's application.
 pub(super) const APP_CHARS_MAX: usize = 100;
 /// Turns (permits to work) that all pushes share. More turns would only lengthen the queues for the writes of other clients.
-pub(super) const PUSH_TURNS: u32 = 32;
+pub(super) const PUSH_TURNS: usize = 32;
 /// A push takes one more turn for each group of this many changes.
 pub(super) const CHANGES_PER_TURN: usize = 8;
 /// The most turns that one push takes, so that a full window of one edge leaves turns for other edges.
-pub(super) const TURNS_PER_PUSH_MAX: u32 = PUSH_TURNS / 4;
+pub(super) const TURNS_PER_PUSH_MAX: usize = PUSH_TURNS / 4;
 /// Pulls that read at the same time.
-pub(super) const READ_TURNS: u32 = 8;
+pub(super) const READ_TURNS: usize = 8;
 /// Hellos that may compete with the requests of connected edges at the same time.
 pub(super) const HELLO_TURNS: usize = 8;
 /// Woken pulls that may compete with the tasks of other clients at the same time.

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::future::FutureExt as _;
 
 use super::SyncService;
-use super::admission::{self, Seat};
+use super::admission::Seat;
 use super::control::control;
 use super::fan_out::{Content, HeldContent, Reply};
 use super::feed::Feed;
@@ -99,7 +99,7 @@ impl SyncService {
         let Some(shown) = with.shows else {
             let has_nothing = content.as_ref().is_none_or(|(content, _)| content.is_empty());
             if is_sent_away && has_nothing {
-                return Err(admission::full());
+                return Err(self.admission.full());
             }
             return Ok(Reply { outline: Answer::Pulled(pulled).into(), content });
         };

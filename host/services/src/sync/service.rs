@@ -213,8 +213,8 @@ impl SyncService {
         let rights = &*sender.rights;
         let may = match hello.protocol {
             ..envelope::PROTOCOL => rights.for_older_releases(),
-            envelope::PROTOCOL => (!rights.have_typed_selectors()).then(|| rights.clone()),
-            _ => Some(rights.clone()),
+            envelope::PROTOCOL => (!rights.have_typed_selectors()).then(|| rights.for_edges()),
+            _ => Some(rights.for_edges()),
         };
         let Some(may) = may else {
             let detail =

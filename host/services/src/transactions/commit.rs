@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use skerry_api::transactions::Marked;
 use skerry_model::Scn;
 use skerry_model::limits::TRANSACTION_BYTES_MAX;
-use skerry_model::problem::{Outcome, Problem, ProblemKind};
+use skerry_model::problem::{Outcome, Problem};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::attempts::{self, AttemptFate, Logged, PartVisit, VisitReply, Window};
@@ -96,11 +96,12 @@ impl TransactionService {
     }
 
     async fn attempt(&self, plan: &Plan, AttemptOptions { key, locks, window }: AttemptOptions) -> AttemptOutcome {
-        let bytes = u32::try_from(plan.bytes().clamp(ATTEMPT_BYTES_MIN, 2 * TRANSACTION_BYTES_MAX));
-        let reserve = || Arc::clone(&self.0.attempts).try_acquire_many_owned(bytes.expect("limits.rs keeps it small"));
-        let Ok(room) = (plan.parts().len() > 1).then(reserve).transpose() else {
-            let problem = Problem::new(ProblemKind::Overloaded, "this node runs too many transactions: try again");
-            return AttemptOutcome::Aborted(AbortReason::Failed(problem));
+        let bytes = plan.bytes().clamp(ATTEMPT_BYTES_MIN, 2 * TRANSACTION_BYTES_MAX);
+        let full = || self.0.attempts.refusal("this node runs too many transactions: try again");
+        let reserve = || self.0.attempts.try_take(bytes).ok_or_else(full);
+        let room = match (plan.parts().len() > 1).then(reserve).transpose() {
+            Ok(room) => room,
+            Err(problem) => return AttemptOutcome::Aborted(AbortReason::Failed(problem)),
         };
         let (service, parts) = (self.clone(), plan.clone());
         let visit = move |PartVisit { part, mut role, window, read_bytes }| {

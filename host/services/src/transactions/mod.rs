@@ -75,7 +75,7 @@ use skerry_model::memory::Share;
 use skerry_model::problem::{Outcome, Problem};
 use skerry_model::request::Conditions;
 use skerry_model::{CollectionName, Nonce};
-use tokio::sync::Semaphore;
+use skerry_pool::{Pool, PoolName, Size};
 
 use self::deadlocks::Detector;
 use self::open::OpenTransactions;
@@ -103,7 +103,7 @@ struct Inner {
     documents: DocumentService,
     random: Arc<dyn Random>,
     /// One permit for each byte of the attempts in progress.
-    attempts: Arc<Semaphore>,
+    attempts: Pool,
     open: OpenTransactions,
     detector: Mutex<Detector>,
     counts: TransactionCounts,
@@ -129,7 +129,7 @@ impl TransactionService {
             node: documents.node().clone(),
             documents,
             random,
-            attempts: Arc::new(Semaphore::new(attempts_bytes)),
+            attempts: Pool::new(PoolName::Transactions, Size::of(attempts_bytes)),
             open: OpenTransactions::default(),
             detector: Mutex::default(),
             counts: TransactionCounts::default(),

@@ -22,7 +22,8 @@ use skerry_model::request::{
 };
 use skerry_model::transaction::TransactionId;
 use skerry_model::{Nonce, Scn, ShardId};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use skerry_pool::{Claim, Pool, PoolName, Size, Tenant};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -42,6 +43,7 @@ use crate::shard::read;
 use crate::shard::transaction::Answer;
 use crate::transactions::limits::{
     DOCUMENT_WEIGHT_MIN, LOCK_IDLE_MAX, OPEN_BYTES_MAX, OPEN_IDLE_MAX, OPEN_LIFETIME, OPEN_REQUESTS_MAX,
+    OPEN_TRANSACTIONS_MAX,
 };
 
 type Call = (OpenRequest, Authority, oneshot::Sender<Result<OpenReply, Problem>>);
@@ -49,14 +51,20 @@ type Call = (OpenRequest, Authority, oneshot::Sender<Result<OpenReply, Problem>>
 /// The open transactions of this node.
 pub(super) struct OpenTransactions {
     handles: Mutex<BTreeMap<Nonce, OpenHandle>>,
-    /// One permit for each byte of their documents and writes.
-    memory: Arc<Semaphore>,
+    places: Pool,
+    /// One unit for each byte of their documents and writes.
+    memory: Pool,
 }
 
 impl Default for OpenTransactions {
     fn default() -> Self {
-        Self { handles: Mutex::default(), memory: Arc::new(Semaphore::new(OPEN_BYTES_MAX)) }
+        let pool = |limit| Pool::new(PoolName::Transactions, Size::of(limit));
+        Self { handles: Mutex::default(), places: pool(OPEN_TRANSACTIONS_MAX), memory: pool(budget_bytes()) }
     }
+}
+
+fn budget_bytes() -> usize {
+    (Share::Transactions.bytes() / 2).min(OPEN_BYTES_MAX)
 }
 
 #[derive(Clone)]
@@ -82,7 +90,8 @@ struct OpenTransaction {
     documents: BTreeMap<Address, DocumentPlan>,
     writes: usize,
     written_bytes: usize,
-    memory: Vec<OwnedSemaphorePermit>,
+    memory: Vec<Claim>,
+    _place: Claim,
 }
 
 pub(super) fn not_found(id: TransactionId) -> Problem {
@@ -99,6 +108,7 @@ impl TransactionService {
         self.0.open.handles.lock().len()
     }
 
+    /// With `places` open transactions, the sender gets only the reserve.
     pub(super) fn begin_here(
         &self,
         sender: Arc<str>,
@@ -107,14 +117,12 @@ impl TransactionService {
     ) -> Result<TransactionId, Problem> {
         let id = TransactionId { node: self.0.node.id(), nonce: Nonce::from_bytes(self.0.random.id()) };
         let ((calls, queue), aborted) = (mpsc::channel(OPEN_REQUESTS_MAX), CancellationToken::new());
-        {
-            let mut handles = self.0.open.handles.lock();
-            if handles.len() >= places {
-                let detail = format!("{places} transactions are open at this node, the limit: try again");
-                return Err(Problem::new(ProblemKind::Overloaded, detail));
-            }
-            handles.insert(id.nonce, OpenHandle { sender: Arc::clone(&sender), calls, aborted: aborted.clone() });
-        }
+        let pool = &self.0.open.places;
+        let place = if pool.used() < places { pool.try_take(1) } else { pool.try_take_reserve(1) };
+        let full = || pool.refusal(format!("{places} transactions are open at this node, the limit: try again"));
+        let place = place.ok_or_else(full)?;
+        let handle = OpenHandle { sender: Arc::clone(&sender), calls, aborted: aborted.clone() };
+        self.0.open.handles.lock().insert(id.nonce, handle);
         let (service, documents, memory) = (self.clone(), BTreeMap::new(), Vec::new());
         let open = OpenTransaction {
             service,
@@ -128,8 +136,9 @@ impl TransactionService {
             writes: 0,
             written_bytes: 0,
             memory,
+            _place: place,
         };
-        tokio::spawn(open.serve(queue, aborted));
+        tokio::spawn(Tenant::carry(open.serve(queue, aborted)));
         Ok(id)
     }
 
@@ -322,14 +331,13 @@ impl OpenTransaction {
     }
 
     /// Only the other transactions count against the memory budget, so that it does not limit the size of one.
-    fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Problem> {
-        let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let memory = Arc::clone(&self.service.0.open.memory);
-        let own: usize = self.memory.iter().map(OwnedSemaphorePermit::num_permits).sum();
-        let has_room = OPEN_BYTES_MAX - memory.available_permits() - own < Share::Transactions.bytes() / 2;
-        memory.try_acquire_many_owned(permits).ok().filter(|_| has_room).ok_or_else(|| {
-            Problem::new(ProblemKind::Overloaded, "the open transactions of this node use too much memory: try again")
-        })
+    fn reserve(&self, bytes: usize) -> Result<Claim, Problem> {
+        let pool = &self.service.0.open.memory;
+        let used = pool.used();
+        let own: usize = self.memory.iter().map(Claim::count).sum();
+        let has_room = used - own < budget_bytes() && used + bytes <= OPEN_BYTES_MAX;
+        let claim = if has_room { Some(pool.overdraw(bytes)) } else { pool.try_take_reserve(bytes) };
+        claim.ok_or_else(|| pool.refusal("the open transactions of this node use too much memory: try again"))
     }
 
     /// Reads a document with the transaction's writes. From now on the document must stay at this version.

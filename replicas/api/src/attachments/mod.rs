@@ -15,6 +15,8 @@ pub mod bodies;
 pub mod local;
 #[cfg(feature = "http")]
 pub mod routes;
+#[cfg(feature = "http")]
+mod upload;
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::body::{Body, HttpBody as _};
 use axum::extract::rejection::PathRejection;
@@ -17,21 +18,21 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use skerry_model::attachment::{Attachment, PART_BYTES, check_size};
+use skerry_model::compat::reason::Reason;
 use skerry_model::engine::Write;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Conditions, ETag};
 
 use super::bodies::Attached;
-use super::{
-    Answer, FILE_FRAME_BYTES_MAX, FileCall, FileEnd, FileId, FileReply, FileRequest, Parts, TRANSFERS, parts_of, read,
-};
+use super::upload::Upload;
+use super::{Answer, FILE_FRAME_BYTES_MAX, FileCall, FileEnd, FileId, FileReply, FileRequest, Parts, TRANSFERS, read};
 use super::{Naming, unavailable};
 use crate::access::Principal;
 use crate::extract::{AtDocument, NoParameters, Parameters};
-use crate::limits::{FILE_MEMORY_TIMEOUT, FILE_NAME_BYTES_MAX};
-use crate::memory::{Memory, Reserved};
+use crate::limits::FILE_NAME_BYTES_MAX;
+use crate::memory;
 use crate::openapi::OpenApi;
-use crate::payload::{RawBody, refuse_encoded, unreadable};
+use crate::payload::{RawBody, refuse_encoded};
 use crate::problem::ProblemResponse;
 use crate::respond::Json;
 use crate::wire::media;
@@ -48,12 +49,14 @@ const DOWNLOAD: [(HeaderName, &str); 5] = [
     (header::CACHE_CONTROL, "no-store, no-transform"),
 ];
 
-/// Files have a budget of their own, so that a slow store keeps no document waiting.
-static PARTS: Memory = Memory::for_answers();
-
 /// The files of a server. It checks the rights of the sender.
 pub trait FileService: Send + Sync + 'static {
     fn call<'a>(&'a self, sender: &'a Principal, call: FileCall) -> BoxFuture<'a, Answer<FileReply>>;
+
+    /// Refuses a file of this size before it is sent, if the sender's quota has no room for it.
+    fn check_quota<'a>(&'a self, _sender: &'a Principal, _bytes: u64) -> BoxFuture<'a, Answer<()>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 
     /// Stores a file that the document is about to name.
     fn attach<'a>(&'a self, sender: &'a Principal, at: Address, parts: Parts<'a>) -> BoxFuture<'a, Answer<Attachment>>;
@@ -75,6 +78,7 @@ impl MaybeFiles {
         }
         match files.call(sender, FileCall::Copy { at: at.clone(), names, naming: Naming::Later }).await {
             Err(problem) if problem.kind == ProblemKind::Unavailable => Err(unavailable(problem.detail)),
+            Err(problem) if Reason::of(&problem) == Some(Reason::OverQuota) => Err(problem),
             // The write reports a missing right or collection in its own words.
             Ok(_) | Err(_) => Ok(()),
         }
@@ -112,19 +116,17 @@ pub(crate) fn is_download(path: &str) -> bool {
     matches!(Vec::from_iter(path.split('/'))[..], ["", "v1", "collections", _, "documents", _, "attachments", _])
 }
 
-async fn reserve(bytes: usize) -> Answer<Reserved> {
-    let reserved = tokio::time::timeout(FILE_MEMORY_TIMEOUT, PARTS.reserve_patiently(bytes)).await;
-    reserved.map_err(|_| Problem::new(ProblemKind::Overloaded, "too many files are being transferred: try again"))
-}
-
 pub async fn transfer(
     State(service): State<Service>,
     Extension(sender): Extension<Principal>,
     RawBody(frame): RawBody,
 ) -> Result<Response, ProblemResponse> {
     let call = FileCall::decode(&frame)?;
-    let is_read = matches!(call, FileCall::File { request: FileRequest::Read { .. }, .. });
-    let reserved = reserve(if is_read { PART_BYTES } else { frame.len() }).await?;
+    let bytes = match &call {
+        FileCall::File { file, request: FileRequest::Read { .. }, .. } => part_bytes_max(&file.name),
+        FileCall::File { .. } | FileCall::Linked { .. } | FileCall::Copy { .. } => frame.len(),
+    };
+    let reserved = memory::FILES.reserve(bytes).await?;
     drop(frame);
     let reply = FileReply::encode(&service.call(&sender, call).await);
     Ok(([(CONTENT_TYPE, media::CBOR)], reserved.hold(reply)).into_response())
@@ -145,10 +147,13 @@ async fn attach(
         );
     }
     check_size(body.size_hint().lower())?;
-    let _reserved = reserve(PART_BYTES).await?;
-    let name =
-        service.attach(&sender, at, parts_of(body.into_data_stream().map_err(|error| unreadable(&error)))).await?;
+    service.check_quota(&sender, body.size_hint().lower()).await?;
+    let name = service.attach(&sender, at, Upload::parts(body)).await?;
     Ok((StatusCode::CREATED, Json(Attached { attachment: name.into() })))
+}
+
+fn part_bytes_max(name: &Attachment) -> usize {
+    name.whole().len().min(PART_BYTES)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -168,12 +173,18 @@ struct Download {
     sender: Principal,
     file: FileId,
     as_of: Option<String>,
+    /// From the second request on, the response has begun and cannot be refused any more.
+    has_begun: AtomicBool,
 }
 
 impl FileEnd for Download {
     fn ask(&self, request: FileRequest) -> BoxFuture<'_, Answer<FileReply>> {
         Box::pin(async move {
-            let (reserved, Self { service, sender, file, as_of }) = (PARTS.reserve_patiently(PART_BYTES).await, self);
+            let Self { service, sender, file, as_of, has_begun } = self;
+            let reserved = match has_begun.swap(true, Ordering::Relaxed) {
+                true => memory::FILES.reserve_patiently(part_bytes_max(&file.name)).await,
+                false => memory::FILES.reserve(part_bytes_max(&file.name)).await?,
+            };
             let reply =
                 service.call(sender, FileCall::File { file: file.clone(), as_of: as_of.clone(), request }).await?;
             Ok(FileReply::Bytes(reserved.hold(reply.bytes()?)))
@@ -192,7 +203,8 @@ async fn download(
         path.map_err(|error| Problem::new(ProblemKind::Malformed, error.body_text()))?;
     let name: Attachment = name.parse()?;
     let (size, tag) = (name.whole().end, format!("\"{}\"", name.hash()));
-    let source = Download { service, sender, file: FileId { at: Address::new(&collection, &key)?, name }, as_of };
+    let file = FileId { at: Address::new(&collection, &key)?, name };
+    let source = Download { service, sender, file, as_of, has_begun: AtomicBool::new(false) };
     let disposition = (header::CONTENT_DISPOSITION, disposition(filename.as_deref())?);
     let conditions = crate::conditions::parse(&headers)?;
     let version = ETag(name.hash());

@@ -1,19 +1,21 @@
 //! Limits the time of a count, group or search, and the memory of all of them together.
 
+use std::sync::LazyLock;
+
 use skerry_model::problem::{Problem, ProblemKind};
+use skerry_pool::{Claim, Pool, PoolName, Size};
 use skerry_query::Query;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::limits::{AGGREGATION_TIME_MAX, LARGE_GROUPS_BYTES_MIN};
 use crate::tasks::Instant;
 
-/// Queries with many groups run one at a time.
-static LARGE: Semaphore = Semaphore::const_new(1);
+/// A tenant's queries with many groups run one at a time.
+static LARGE: LazyLock<Pool> = LazyLock::new(|| Pool::new(PoolName::Threads, Size::of(1)));
 
 /// The deadline of a running query, and its permit for large groups.
 pub struct Allowance {
     deadline: Option<Instant>,
-    turn: Option<SemaphorePermit<'static>>,
+    turn: Option<Claim>,
 }
 
 impl Allowance {
@@ -29,7 +31,7 @@ impl Allowance {
     /// When its time is over.
     pub async fn check(&mut self, group_bytes: usize) -> Result<(), Problem> {
         if group_bytes >= LARGE_GROUPS_BYTES_MIN && self.turn.is_none() {
-            self.turn = LARGE.acquire().await.ok();
+            self.turn = Some(LARGE.take(1).await);
         }
         if self.deadline.is_some_and(|deadline| Instant::now() > deadline) {
             let detail = format!(

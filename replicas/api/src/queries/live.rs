@@ -11,6 +11,8 @@ use futures::FutureExt;
 use skerry_model::memory::Share;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Consistency;
+use skerry_pool::{Claim, Tenant};
+use skerry_query::limits::LIVE_QUERIES_MAX;
 use skerry_query::{Answer, Found, FoundPage, LiveId, LiveResult, LiveUpdate, Query};
 use tokio::sync::Notify;
 
@@ -23,6 +25,8 @@ use crate::tasks::{AbortOnDropHandle, Instant, sleep_until, spawn};
 pub struct LiveQuery {
     registered: Arc<Registered>,
     newest: Run,
+    /// The memory of the newest result.
+    memory: Claim,
     seen: LiveResult,
     phase: Phase,
 }
@@ -55,8 +59,9 @@ impl LiveQuery {
         let registered =
             Arc::new(Registered::new(queries, query.live(), consistency == Consistency::Linearizable).await?);
         let newest = Run { page: registered.run(consistency).await?, next: Instant::now() };
-        reserve(registered.usage(), 0, bytes_of(&newest.page))?;
-        Ok(Self { registered, newest, seen: LiveResult::default(), phase: Phase::Unreported })
+        let usage = registered.usage();
+        let memory = usage.result_bytes.try_take(bytes_of(&newest.page)).ok_or_else(|| no_memory(usage))?;
+        Ok(Self { registered, newest, memory, seen: LiveResult::default(), phase: Phase::Unreported })
     }
 
     /// Waits until the result differs from the last one. The first call returns the whole result at once. Cancelling a
@@ -78,7 +83,7 @@ impl LiveQuery {
                 }
                 Phase::Idle => {
                     let rerun = Arc::clone(&self.registered).rerun(self.newest.next);
-                    self.phase = Phase::Rerunning(AbortOnDropHandle::new(spawn(rerun)));
+                    self.phase = Phase::Rerunning(AbortOnDropHandle::new(spawn(Tenant::carry(rerun))));
                 }
                 Phase::Rerunning(task) => {
                     let run = task.await.map_err(interrupted).flatten();
@@ -96,29 +101,20 @@ impl LiveQuery {
     }
 
     fn keep(&mut self, run: Run) -> Result<(), Problem> {
-        reserve(self.registered.usage(), bytes_of(&self.newest.page), bytes_of(&run.page))?;
+        if !self.memory.try_resize(bytes_of(&run.page)) {
+            return Err(no_memory(self.registered.usage()));
+        }
         self.newest = run;
         Ok(())
     }
 }
 
-impl Drop for LiveQuery {
-    fn drop(&mut self) {
-        self.registered.usage().result_bytes.fetch_sub(bytes_of(&self.newest.page), Ordering::Relaxed);
-    }
-}
-
-/// Replaces the memory of one result by that of the next one.
-fn reserve(usage: &Usage, old_bytes: usize, new_bytes: usize) -> Result<(), Problem> {
+fn no_memory(usage: &Usage) -> Problem {
     let max = Share::Answers.bytes();
-    let replace = |used: usize| Some(used - old_bytes + new_bytes).filter(|used| *used <= max);
-    usage.result_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, replace).map(drop).map_err(|_| {
-        let detail = format!(
-            "the results of live queries fill the {max} bytes that this server has for them: ask for fewer documents or \
-             fields, or raise --memory"
-        );
-        Problem::new(ProblemKind::Overloaded, detail)
-    })
+    usage.result_bytes.refusal(format!(
+        "the results of live queries fill the {max} bytes that this server has for them: ask for fewer documents or \
+         fields, or raise --memory"
+    ))
 }
 
 fn bytes_of(page: &FoundPage) -> usize {
@@ -135,14 +131,21 @@ struct Registered {
     session: Arc<Session>,
     id: LiveId,
     outdated: Arc<Notify>,
+    _place: Claim,
 }
 
 impl Registered {
     async fn new(queries: Arc<dyn Queries>, query: Query, is_whole: bool) -> Result<Self, Problem> {
-        let (session, outdated) = (queries.live_queries().session(&queries), Arc::new(Notify::new()));
-        let id = session.registry.lock().await.add(&query, Arc::clone(&outdated))?;
-        queries.live_queries().usage.open.fetch_add(1, Ordering::Relaxed);
-        Ok(Self { queries, query, is_whole, session, id, outdated })
+        let open = &queries.live_queries().usage.open;
+        let place = open.try_take(1).ok_or_else(|| {
+            open.refusal(format!(
+                "the limit of {LIVE_QUERIES_MAX} live queries is reached: close one, or try again later"
+            ))
+        })?;
+        let session = queries.live_queries().session(&queries);
+        let outdated = Arc::new(Notify::new());
+        let id = session.registry.lock().await.add_admitted(&query, Arc::clone(&outdated))?;
+        Ok(Self { queries, query, is_whole, session, id, outdated, _place: place })
     }
 
     fn usage(&self) -> &Usage {
@@ -198,6 +201,5 @@ impl Registered {
 impl Drop for Registered {
     fn drop(&mut self) {
         self.session.registry.close(self.id);
-        self.usage().open.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -5,14 +5,17 @@
 //!
 //! Matching a change can take long, so the registry has an async lock, whose guard moves to a reader thread.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use futures::future::{BoxFuture, FutureExt, Shared};
 use parking_lot::Mutex;
 use skerry_model::document::View;
+use skerry_model::memory::Share;
 use skerry_model::problem::{Outcome, Problem};
 use skerry_model::{CollectionName, DocumentKey};
+use skerry_pool::{Pool, PoolName, Size};
+use skerry_query::limits::LIVE_QUERIES_MAX;
 use skerry_query::{LiveId, Registry};
 use tokio::sync::{Notify, OwnedMutexGuard};
 
@@ -28,18 +31,25 @@ pub struct LiveQueries {
     pub(super) usage: Arc<Usage>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Usage {
-    pub(super) open: AtomicUsize,
-    pub(super) result_bytes: AtomicUsize,
+    pub(super) open: Pool,
+    pub(super) result_bytes: Pool,
     pub(super) runs: AtomicU64,
+}
+
+impl Default for Usage {
+    fn default() -> Self {
+        let pool = |limit| Pool::new(PoolName::LiveQueries, Size::of(limit));
+        Self { open: pool(LIVE_QUERIES_MAX), result_bytes: pool(Share::Answers.bytes()), runs: AtomicU64::new(0) }
+    }
 }
 
 impl LiveQueries {
     /// The number of open live queries.
     #[must_use]
     pub fn open(&self) -> usize {
-        self.usage.open.load(Ordering::Relaxed)
+        self.usage.open.used()
     }
 
     /// How often live queries have run since the server started.

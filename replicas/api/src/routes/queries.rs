@@ -194,7 +194,7 @@ async fn compile(collection: CollectionName, prefix: String, text: Bytes) -> Res
     if is_small {
         return compile();
     }
-    let _turn = PARSING.acquire().await;
+    let _turn = PARSING.take(1).await;
     let compiled = tokio::task::spawn_blocking(compile).await;
     compiled.map_err(|_panic| Problem::new(ProblemKind::Internal, "the query could not be compiled"))?
 }

@@ -1,7 +1,5 @@
 //! `GET /v1/changes`: the change feed of this edge, as lines of JSON or as server-sent events.
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -21,10 +19,10 @@ use skerry_api::openapi::OpenApi;
 use skerry_api::problem::ProblemResponse;
 use skerry_api::reconnect::{EVENTS, last_event_id, wants_events};
 use skerry_api::serve::Endless;
-use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::problem::ProblemKind;
 use skerry_model::request::{Address, ETag, VersionState};
 use skerry_model::{CollectionName, DocumentKey};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use skerry_pool::{Claim, Pool, PoolName, Size};
 use tokio::time::{Instant, sleep_until};
 
 use crate::edge::{Edge, Feed};
@@ -34,7 +32,7 @@ use crate::replica::{Answer, FeedDocument, FeedPage, FeedRequest, Since};
 const LINES: &str = "application/x-ndjson";
 
 pub(super) fn routes(edge: Edge) -> Router {
-    Router::new().route(CHANGES, get(changes)).with_state((edge, Arc::new(Semaphore::new(FEEDS_MAX))))
+    Router::new().route(CHANGES, get(changes)).with_state((edge, Pool::new(PoolName::Feeds, Size::of(FEEDS_MAX))))
 }
 
 pub(super) fn describe_routes(api: &mut OpenApi) {
@@ -75,24 +73,23 @@ struct OpenFeed {
     as_events: bool,
     /// The feed does not read earlier, so that many commits share a page.
     read_at: Instant,
-    _permit: OwnedSemaphorePermit,
+    _place: Claim,
 }
 
 async fn changes(
-    State((edge, feeds)): State<(Edge, Arc<Semaphore>)>,
+    State((edge, feeds)): State<(Edge, Pool)>,
     Parameters(ChangeParameters { since, collection, prefix, .. }): Parameters<ChangeParameters>,
     headers: HeaderMap,
 ) -> Result<Response, ProblemResponse> {
-    let permit = feeds.try_acquire_owned().map_err(|_| {
-        Problem::new(ProblemKind::Overloaded, format!("{FEEDS_MAX} change feeds are open at this edge, the limit"))
-    })?;
+    let full = || feeds.refusal(format!("{FEEDS_MAX} change feeds are open at this edge, the limit"));
+    let place = feeds.try_take(1).ok_or_else(full)?;
     let since = match last_event_id(&headers).or(since.as_deref()) {
         None => Since::Now,
         Some("start") => Since::Start,
         Some(cursor) => Since::Cursor(cursor.to_owned()),
     };
     let (feed, as_events) = (edge.feed(FeedRequest { collection, prefix, since }).await?, wants_events(&headers));
-    let open = OpenFeed { feed, as_events, read_at: Instant::now(), _permit: permit };
+    let open = OpenFeed { feed, as_events, read_at: Instant::now(), _place: place };
     let headers = [(CONTENT_TYPE, if as_events { EVENTS } else { LINES }), (CACHE_CONTROL, "no-cache")];
     Ok((Extension(Endless), headers, Body::from_stream(stream::try_unfold(open, OpenFeed::next))).into_response())
 }

@@ -12,6 +12,8 @@ pub const FILE_DAMAGED: &str = "attach the file again";
 pub const NEEDS_CORE: &str = "the file needs the core";
 /// Begins the sentence.
 pub const RULE_FAILED: &str = "the write rule has failed";
+/// Begins the sentence.
+pub const OVER_QUOTA: &str = "the quota for attachments has no room for the file";
 pub const CHECK_BEFORE_RETRY: &str = "check the core before a retry, which could apply it twice";
 /// Stands before [`CHECK_BEFORE_RETRY`].
 pub const IF_COPIED: &str = "if this folder was copied or restored";
@@ -20,12 +22,13 @@ pub const NODE_REMOVED: &str = "is no longer part of the cluster: ask another no
 /// Begins the sentence of a [`Violation`](crate::violation::Violation).
 pub(crate) const VIOLATION: &str = "the schema's rule ";
 
-const PHRASES: [&str; 9] = [
+const PHRASES: [&str; 10] = [
     ERASED,
     FILE_PENDING,
     FILE_DAMAGED,
     NEEDS_CORE,
     RULE_FAILED,
+    OVER_QUOTA,
     CHECK_BEFORE_RETRY,
     IF_COPIED,
     NODE_REMOVED,
@@ -44,6 +47,8 @@ pub enum Reason {
     NeedsCore,
     /// The write rule has trapped or passed a limit.
     RuleFailed,
+    /// The file would exceed the quota of its sender.
+    OverQuota,
     /// The core may have the stranded change all the same.
     InDoubt,
     /// The core may have the stranded change only if the edge's folder was copied or restored.
@@ -59,6 +64,7 @@ impl Reason {
             ProblemKind::Refused if detail.ends_with(ERASED) => Some(Self::Erased),
             ProblemKind::Refused if detail.ends_with(FILE_DAMAGED) => Some(Self::FileDamaged),
             ProblemKind::Refused if detail.starts_with(RULE_FAILED) => Some(Self::RuleFailed),
+            ProblemKind::Refused if detail.starts_with(OVER_QUOTA) => Some(Self::OverQuota),
             ProblemKind::Changed if detail.ends_with(FILE_PENDING) => Some(Self::FilePending),
             ProblemKind::Unavailable if detail.starts_with(NEEDS_CORE) => Some(Self::NeedsCore),
             ProblemKind::Unavailable => {

@@ -163,6 +163,7 @@ fn stored_file(state: FileState) -> StoredFile {
         revision: SCN,
         suppliers: Vec::new(),
         last_named: None,
+        uploader: None,
         vouched: std::collections::BTreeSet::new(),
     }
 }

@@ -19,6 +19,7 @@ use skerry_channel::rights::Rights;
 use skerry_channel::user::User;
 use skerry_model::problem::Problem;
 use skerry_model::{NodeId, Nonce, ShardId};
+use skerry_pool::Tenant;
 
 use super::call::{PeerCall, PeerReply, TransactionSender, Undelete};
 use super::hello::refusal_of_removed;
@@ -41,6 +42,9 @@ pub(super) struct CallFrame {
     pub(super) request: Request,
     #[serde(default, skip_serializing_if = "Additions::are_none")]
     with: Additions,
+    /// The tenant for which the caller works. An older node ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tenant: Option<Arc<str>>,
 }
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -232,7 +236,13 @@ impl CallFrame {
     pub(super) fn new(id: u64, shard: ShardId, call: PeerCall) -> Self {
         let mut with = Additions::default();
         let request = with.put_call(call);
-        Self { id, shard, request, with }
+        let tenant = Tenant::of_request().map(|tenant| Arc::clone(tenant.name()));
+        Self { id, shard, request, with, tenant }
+    }
+
+    /// Whose share of this node's pools the call takes.
+    pub(super) fn tenant(&self) -> Tenant {
+        self.tenant.clone().map_or_else(Tenant::current, Tenant::named)
     }
 
     #[inline(never)]
@@ -366,9 +376,17 @@ mod tests {
     }
 
     #[test]
+    fn a_call_carries_its_tenant_past_older_nodes() {
+        let tenant = Tenant::named("the token north".into());
+        let frame = tenant.clone().sync_scope(|| CallFrame::new(7, SHARD, Request::Health.into())).encode();
+        assert_eq!(CallFrame::decode(&frame).unwrap().tenant(), tenant);
+        assert!(matches!(wire::decode(&frame), Ok(Call { id: 7, request: Request::Health, .. })));
+    }
+
+    #[test]
     fn an_addition_beside_the_wrong_carrier_is_refused() {
         let erase = || Additions { erase: Some((ErasureScope::Document, Vec::new())), ..Additions::default() };
-        let call = |request, with| CallFrame { id: 7, shard: SHARD, request, with }.into_call();
+        let call = |request, with| CallFrame { id: 7, shard: SHARD, request, with, tenant: None }.into_call();
         assert!(matches!(call(Request::ReadIndex, erase()), Ok(PeerCall::Erase { .. })));
         assert!(call(Request::Write("orders/1".parse().unwrap(), Write::Delete.into()), erase()).is_err());
         assert!(call(Request::Health, erase()).is_err());

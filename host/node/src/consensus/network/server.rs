@@ -260,6 +260,7 @@ async fn take_requests(
             reply(&replies, id, Response::Failed("this node is stopping".to_owned())).await;
             continue;
         }
+        let tenant = decoded.tenant();
         match decoded.into_call() {
             Err(reason) => reply(&replies, id, Response::Failed(reason)).await,
             Ok(PeerCall::Base(Request::Append(entries))) => {
@@ -284,7 +285,7 @@ async fn take_requests(
                 let (handler, replies) = (Arc::clone(&handler), replies.clone());
                 tokio::spawn(async move {
                     let _under_way = room;
-                    let response = handler.answer_call(shard, call).await;
+                    let response = tenant.scope(handler.answer_call(shard, call)).await;
                     reply(&replies, id, response).await;
                 });
             }

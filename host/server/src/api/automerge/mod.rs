@@ -18,7 +18,8 @@ use skerry_api::websocket::{Handshake, SocketLimits};
 use skerry_channel::automerge::Ephemeral;
 use skerry_model::env::{Random, SystemRandom};
 use skerry_model::problem::{Problem, ProblemKind};
-use tokio::sync::{Semaphore, broadcast};
+use skerry_pool::{Pool, PoolName, Size};
+use tokio::sync::broadcast;
 
 use self::connection::Connection;
 use super::tickets::TicketParameter;
@@ -42,8 +43,8 @@ struct Hub {
     node: Node,
     sync: SyncService,
     metrics: Metrics,
-    /// One permit for each connection.
-    places: Arc<Semaphore>,
+    /// One unit for each connection.
+    places: Pool,
     /// Number of connections since the start.
     connections: Arc<AtomicU64>,
     access: AccessService,
@@ -63,7 +64,7 @@ pub(super) fn routes(node: Node, sync: SyncService, metrics: Metrics, access: Ac
         node,
         sync,
         metrics,
-        places: Arc::new(Semaphore::new(CLIENTS_MAX)),
+        places: Pool::new(PoolName::Feeds, Size::of(CLIENTS_MAX)),
         connections: Arc::default(),
         access,
         ephemeral: broadcast::Sender::new(EPHEMERAL_QUEUE_MAX),
@@ -95,10 +96,10 @@ async fn connect(
         }
         Some(_) | None => {}
     }
-    let place = Arc::clone(&hub.places).try_acquire_owned().map_err(|_| {
+    let place = hub.places.try_take(1).ok_or_else(|| {
         let detail = format!("{CLIENTS_MAX} clients are connected to this node, the limit: ask another node");
         hub.metrics.refused(ProblemKind::Overloaded.name());
-        Problem::new(ProblemKind::Overloaded, detail)
+        hub.places.refusal(detail)
     })?;
     let name = hex::encode(SystemRandom.id());
     Ok(handshake.accept(LIMITS, move |socket| async move {

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skerry_channel::limits::{JWT_EARLY_MAX, RIGHTS_MAX};
-use skerry_channel::rights::{AnyRight, BadAnyRight, Right, Rights};
+use skerry_channel::rights::{AnyRight, BadAnyRight, Right, Rights, Terms};
 use skerry_channel::selection::{Scope, placeholder};
 use skerry_channel::subscription::Entry;
 use skerry_channel::user::UserJwt;
+use skerry_model::TokenName;
 use skerry_query::{Selector, ValueType};
 
 use crate::access::limits::CLAIM_BYTES_MAX;
@@ -217,6 +218,16 @@ pub(super) fn rights(may: &Rights, claims: &Value) -> Result<Rights, String> {
         rights.extend(filler.fill(template)?);
     }
     if rights.is_empty() { Ok(Rights::none()) } else { Rights::of(rights).map_err(|error| error.to_string()) }
+}
+
+/// The terms of a user of the issuer with this name. Of a list of tenants, the first one counts.
+pub(super) fn terms(issuer: &TokenName, may: &Rights, claims: &Value) -> Terms {
+    let tenant = may.terms().tenant_claim.as_deref().and_then(|name| {
+        let value = values(claim(claims, name)?).first()?;
+        let written = if value.is_number() { value.to_string() } else { text(name, value).ok()?.to_owned() };
+        Some(format!("the tenant {issuer}:{written}").into())
+    });
+    Terms { tenant_claim: None, tenant, attachment_quota: may.terms().attachment_quota }
 }
 
 /// What the claims make of each right of an issuer, in a sentence.

@@ -212,10 +212,19 @@ fn check_settings(IssuerSettings { issuer, jwks, audience, may }: &IssuerSetting
         ));
     }
     let audience = Some(audience).filter(|audience| !audience.is_empty());
-    for (field, text) in [("issuer", Some(issuer)), ("audience", audience), ("jwks", jwks.as_ref())] {
+    let texts = [
+        ("issuer", Some(issuer.as_str())),
+        ("audience", audience.map(String::as_str)),
+        ("jwks", jwks.as_deref()),
+        ("tenant_claim", may.terms().tenant_claim.as_deref()),
+    ];
+    for (field, text) in texts {
         if text.is_some_and(|text| text.is_empty() || text.len() > ISSUER_TEXT_BYTES_MAX) {
             return Err(format!("{field} must have 1 to {ISSUER_TEXT_BYTES_MAX} bytes"));
         }
+    }
+    if let Some(claim) = may.terms().tenant_claim.as_deref().filter(|claim| claim.contains(['{', '}'])) {
+        return Err(format!("the tenant claim is {claim:?}, but must be the name of a claim without braces"));
     }
     claims::check_templates(may)
 }

@@ -15,6 +15,7 @@ use super::keys;
 use crate::access::blocks::is_blocked;
 use crate::access::edges::edge_of;
 use crate::access::limits::KEYS_ASK_PAUSE;
+use crate::access::quota::Quota;
 use crate::access::{AccessService, fit_older_nodes, no_ticket_secret};
 use crate::messages::access::IssuerChange;
 use crate::shard::format::Format;
@@ -64,6 +65,7 @@ fn verify(jwt: &UserJwt<'_>, all: &Issuers, format: Format, now_ms: u64) -> Resu
             "its claims give {count} rights, but there must be 1 to 64 until all nodes are upgraded"
         )));
     }
+    let rights = rights.with_terms(claims::terms(name, &issuer.settings.may, &jwt.claims));
     let proof = UserProof { user, issuer: issuer.id, key: keys::fingerprint(key), expires_ms };
     Ok(Some((principal(proof, rights), expires_ms)))
 }
@@ -121,12 +123,21 @@ impl AccessService {
     pub async fn explain(&self, token: &str) -> Result<TokenExplanation, Problem> {
         let (all, mut explanation) = (self.issuers().await?, TokenExplanation::default());
         if let Some(jwt) = UserJwt::decode(token)
-            && let Ok((_, issuer)) = issuer_of(&jwt, &all)
+            && let Ok((name, StoredIssuer { settings: IssuerSettings { may, .. }, .. })) = issuer_of(&jwt, &all)
         {
-            explanation.reasons = claims::reasons(&issuer.settings.may, &jwt.claims);
+            explanation.reasons = claims::reasons(may, &jwt.claims);
+            if let Some(claim) = &may.terms().tenant_claim {
+                explanation.reasons.push(match claims::terms(name, may, &jwt.claims).tenant {
+                    Some(tenant) => format!("its claim {claim} gives {tenant}"),
+                    None => format!("its claim {claim} names no tenant, so the user is a tenant alone"),
+                });
+            }
         }
         match self.find(token, Freshness::Any).await {
             Ok(Some(sender)) => {
+                if let Some(quota) = Quota::of(&sender) {
+                    explanation.reasons.push(quota.describe(&self.0.node).await?);
+                }
                 (explanation.sender, explanation.may) = (Some(sender.to_string()), sender.rights.list().to_vec())
             }
             Ok(None) => explanation.refusal = Some("the token is unknown, revoked or expired".to_owned()),

@@ -21,6 +21,7 @@ mod deleter;
 mod erased;
 mod folder;
 pub(super) mod references;
+pub(crate) mod uploaders;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use skerry_api::attachments::Answer;
 use skerry_model::ShardId;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::Address;
+use skerry_pool::{Pool, PoolName, Size};
 use skerry_store::{Direction, KeyRange};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -38,6 +40,7 @@ use tokio::time::{Instant, timeout};
 pub(crate) use self::copier::{Copier, Inventory, Sources};
 pub(crate) use self::deleter::Deleter;
 pub(crate) use self::folder::{FileFolder, PartCheck, UploadAt};
+use self::uploaders::Uploaders;
 use super::limits::{COPIED_PARTS_MAX, FILES_STEP, OPEN_STORES_MAX, PLACE_TIMEOUT, PROBE_KEPT};
 use super::store::{self, Probe, Store};
 use super::{ArchiveService, Error};
@@ -59,8 +62,9 @@ pub(crate) struct OpenFiles {
     pub(crate) begun: Mutex<VecDeque<(String, Bytes)>>,
     /// One permit for each part that a copier has in memory.
     copied: Semaphore,
-    /// One permit for each part in memory of the uploads that come in one request.
-    pub(crate) uploaded: Semaphore,
+    /// One unit for each part that is being stored for an upload in one request, or for a requested copy.
+    pub(crate) uploaded: Pool,
+    pub(crate) uploaders: Uploaders,
 }
 
 impl Default for OpenFiles {
@@ -71,7 +75,8 @@ impl Default for OpenFiles {
             probed: Mutex::default(),
             begun: Mutex::default(),
             copied: Semaphore::new(COPIED_PARTS_MAX),
-            uploaded: Semaphore::new(COPIED_PARTS_MAX),
+            uploaded: Pool::new(PoolName::Files, Size::of(COPIED_PARTS_MAX)),
+            uploaders: Uploaders::default(),
         }
     }
 }

@@ -22,6 +22,7 @@ use skerry_channel::push::joint::{Cause, JointPush, NextStep, Plan, decide};
 use skerry_channel::rights::Rights;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{Scn, ShardId};
+use skerry_pool::Tenant;
 
 use super::SyncService;
 use super::limits::JOINT_ROUNDS_MAX;
@@ -68,12 +69,12 @@ impl SyncService {
         self.node.await_format(Format::QUERIES, "transactions of edges").await?;
         let (service, memory) = (self.clone(), self.answers.reserve(joint.bytes()).await?);
         // In a task of its own: a slow transaction must get its further rounds, even if the edge stops waiting.
-        let judging = tokio::spawn(async move {
+        let judging = tokio::spawn(Tenant::carry(async move {
             let _memory = memory;
             let answers = service.judge_jointly(&joint, &sender).await?;
             let of = |part: &Push| answers.iter().find(|(shard, _)| *shard == part.shard).map(|(_, it)| it.clone());
             Ok(joint.parts.iter().map(of).collect())
-        });
+        }));
         judging.await.unwrap_or_else(|_stopped| Err(unknown_outcome()))
     }
 

@@ -11,6 +11,7 @@ mod script;
 
 use skerry_model::problem::{Outcome, Problem};
 use skerry_model::{Nonce, ShardId};
+use skerry_pool::Tenant;
 use tokio::time::Instant;
 
 use self::machine::{AttemptEnd, CommitAttempt};
@@ -63,7 +64,7 @@ pub(crate) async fn commit<R: VisitReply, F: Future<Output = Result<R, Problem>>
         return visits.await;
     }
     let stopped = |_| Attempted { earlier: Vec::new(), last: Err(unknown_outcome()), fate: AttemptFate::InDoubt(None) };
-    tokio::spawn(visits).await.unwrap_or_else(stopped)
+    tokio::spawn(Tenant::carry(visits)).await.unwrap_or_else(stopped)
 }
 
 async fn visit_all<R: VisitReply, F: Future<Output = Result<R, Problem>>>(

@@ -15,7 +15,7 @@ use skerry_model::attachment::{Attachment, PartList};
 use skerry_model::{ClusterId, CollectionName, DocumentKey, Nonce, Scn, Timeline, VersionId, engine};
 use skerry_store::{Batch, Direction, KeyRange, Limit, OrderedStore};
 
-use super::{RowKind, version};
+use super::{RowKind, uploaded, version};
 use crate::shard::DocumentId;
 use crate::shard::compat::unproven::WriterHash;
 use crate::shard::format::Format;
@@ -80,6 +80,9 @@ pub struct StoredFile {
     /// somebody has supplied it after they had named it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub vouched: BTreeSet<WriterHash>,
+    /// The writer who has begun the upload, and against whose quota the file counts. Since format 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uploader: Option<WriterHash>,
 }
 
 /// Has no effect unless the row has the revision of the file.
@@ -220,7 +223,8 @@ pub(crate) fn apply(
 ) -> Result<(), Error> {
     let file = change.file();
     let StoredFile { document, name, revision, .. } = file;
-    if read(rows, document, name)?.map_or(Scn::ZERO, |row| row.revision) != *revision {
+    let before = read(rows, document, name)?;
+    if before.as_ref().map_or(Scn::ZERO, |row| row.revision) != *revision {
         return Ok(());
     }
     match change {
@@ -236,6 +240,7 @@ pub(crate) fn apply(
         }
     }
     batch.delete(feed_key(*revision));
+    uploaded::update(batch, rows, before.as_ref(), Some(file).filter(|_| !matches!(change, FileChange::Remove(_))))?;
     if format >= Format::CUSTODY {
         match file.is_complete() && !matches!(change, FileChange::Remove(_)) {
             true => batch.put(source_key(document, name), super::encode(document)),

@@ -128,6 +128,7 @@ impl RowKind {
             | Self::AttachmentFeed
             | Self::AttachmentCursor
             | Self::AttachmentSource
+            | Self::UploadedBytes
             | Self::FileNote
             | Self::RetentionClock => None,
         }

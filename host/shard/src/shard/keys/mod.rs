@@ -55,6 +55,8 @@ pub mod stranded;
 pub mod suspect;
 pub mod token;
 pub mod tombstone;
+#[doc(hidden)]
+pub mod uploaded;
 pub mod version;
 pub mod watermark;
 
@@ -123,6 +125,7 @@ pub(super) enum RowKind {
     AttachmentCursor = 0x72,
     FileNote = 0x73,
     AttachmentSource = 0x74,
+    UploadedBytes = 0x75,
 }
 
 /// Whether a row belongs to this node only. Other nodes at the same log id have another value for it, or no such row.

@@ -2,6 +2,7 @@
 //!
 //! A *compound* is a run of words with a hyphen or an apostrophe between them. People type it with or without these, so it counts both
 //! as its words and as one joined word. A decimal number counts as its parts too, but only the whole number is asked for.
+//! The joined word of a number lacks the separators of its thousands.
 
 use std::ops::Range;
 
@@ -141,7 +142,7 @@ impl Text {
                 && to.starts_with(|first: char| first.is_ascii_digit())
         };
         match compound {
-            [_] => None,
+            [word] => ungrouped(self.of(word)),
             [from, to] if is_range(self.of(from), self.of(to)) => None,
             words => Some(words.iter().map(|word| self.of(word)).collect()),
         }
@@ -155,4 +156,13 @@ impl Text {
         let first = self.of(next).chars().next().filter(|first| *first >= '\u{3000}' && has_no_spaces(*first))?;
         Some(format!("{}{first}", self.of(one)))
     }
+}
+
+/// Makes `12500.75` of `12.500.75`. `None` unless the word begins with digits in groups of three.
+fn ungrouped(word: &str) -> Option<String> {
+    let digits = |text: &str| text.bytes().take_while(u8::is_ascii_digit).count();
+    let (first, rest) = word.split_once('.')?;
+    let begins_number = first.len() <= 3 && digits(first) == first.len() && !first.starts_with('0');
+    let groups = rest.split('.').take_while(|group| digits(group) == 3).count();
+    (begins_number && groups > 0).then(|| word.replacen('.', "", groups))
 }

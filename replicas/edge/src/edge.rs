@@ -464,7 +464,7 @@ impl Edge {
     }
 
     /// Like [`Self::subscribe`], with selectors such as `orders:status=open`. The core decides which documents match, so they join
-    /// and leave with the next sync.
+    /// and leave with the next sync. Prefer [`Self::try_select`]: this method only logs a mistake in a selector.
     ///
     /// # Errors
     /// [`Stopped`].
@@ -473,8 +473,11 @@ impl Edge {
         self.owner.run(move |replica| replica.select(wanted)).await
     }
 
-    /// Like [`Self::select`], for a request. It refuses a new selector with an operator that selectors lack.
-    pub(crate) async fn select_checked(&self, wanted: Selection) -> Result<(), Problem> {
+    /// Like [`Self::select`], but it refuses a new selector with an operator that selectors lack, such as `status!=closed`.
+    ///
+    /// # Errors
+    /// A problem that names the selector, or says that the edge has stopped.
+    pub async fn try_select(&self, wanted: Selection) -> Result<(), Problem> {
         let checked = wanted.check_after(Some(&self.selection()));
         checked.map_err(|error| Problem::new(ProblemKind::Malformed, error.to_string()))?;
         Ok(self.select(wanted).await?)

@@ -209,7 +209,7 @@ async fn subscribe(
     State(edge): State<Edge>,
     JsonBody(SubscriptionBody { subscription }): JsonBody<SubscriptionBody>,
 ) -> Result<Json<SubscriptionBody>, ProblemResponse> {
-    edge.select_checked(subscription.selection()?).await?;
+    edge.try_select(subscription.selection()?).await?;
     Ok(Json(SubscriptionBody::of(&edge.selection())))
 }
 

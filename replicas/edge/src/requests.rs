@@ -108,8 +108,7 @@ impl Request {
             RequestKind::Retry => json(&edge.decide_stranded(StrandedAction::Retry(id())).await?),
             RequestKind::Discard => json(&edge.decide_stranded(StrandedAction::Discard(id())).await?),
             RequestKind::Subscribe => {
-                edge.select_checked(parse::<SubscriptionBody>("the subscription", body)?.subscription.selection()?)
-                    .await?;
+                edge.try_select(parse::<SubscriptionBody>("the subscription", body)?.subscription.selection()?).await?;
                 json(&SubscriptionBody::of(&edge.selection()))
             }
             RequestKind::Subscription => json(&SubscriptionBody::of(&edge.selection())),

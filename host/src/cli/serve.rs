@@ -313,7 +313,7 @@ impl Serve {
             Options::Core(options) => {
                 let served = format!("node {} serves {}", self.node_id, url(&options));
                 let ready = || output.note(&served);
-                skerry_api::spool::use_folder(&options.data);
+                skerry_api::spool::use_folder(&options.data, ServerKind::Core);
                 Ok(Box::pin(server::run(*options, stop, ready)).await?)
             }
             Options::Cache(options) => {

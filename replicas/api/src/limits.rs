@@ -212,6 +212,9 @@ pub(crate) const SLOW_CLIENT_AFTER: Duration = Duration::from_millis(250);
 /// The disk space for the bodies of one tenant's slow clients. With its reserve, it is less than a node keeps free.
 #[cfg(feature = "http")]
 pub(crate) const SPOOL_BYTES_MAX: usize = 512 << 20;
+/// An edge keeps less of its disk free.
+#[cfg(feature = "http")]
+pub(crate) const EDGE_SPOOL_BYTES_MAX: usize = 32 << 20;
 /// The memory that a body in the spool takes.
 #[cfg(feature = "http")]
 pub(crate) const SPOOL_BLOCK_BYTES: usize = 64 << 10;

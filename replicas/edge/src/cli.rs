@@ -496,7 +496,7 @@ impl Serve {
         let budget = self.memory.budget(ServerKind::Edge)?;
         memory::adopt(budget);
         open_files::raise();
-        skerry_api::spool::use_folder(&self.data);
+        skerry_api::spool::use_folder(&self.data, ServerKind::Edge);
         skerry_tls::survive_hangup().map_err(Error::Runtime)?;
         let selection = self.selection()?;
         let options = self.http.options(None, "")?;

@@ -71,6 +71,7 @@ pub(super) async fn take<F: Future<Output = Result<Response, ProblemResponse>>>(
         frames.forget(digest).await;
         return Err(Problem::new(ProblemKind::Malformed, "the frame does not match its digest: send it again").into());
     }
+    frames.local.keep_complete(digest, &frame);
     answer(frame).await
 }
 

@@ -15,7 +15,6 @@ use skerry_channel::call::SyncCall;
 use skerry_channel::message::{Push, Request};
 use skerry_model::problem::Problem;
 use skerry_pool::{Claim, Pool, PoolName, Size};
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::limits::{
@@ -37,7 +36,7 @@ pub(super) struct AdmissionControl {
     pushes: Pool,
     reads: Pool,
     hellos: Pool,
-    wakes: Semaphore,
+    wakes: Pool,
     /// When the last edge returns that found no room.
     last_return: Mutex<Option<Instant>>,
     warned: Mutex<Option<Instant>>,
@@ -53,7 +52,7 @@ impl Default for AdmissionControl {
             pushes: pool(PUSH_TURNS),
             reads: pool(READ_TURNS),
             hellos: pool(HELLO_TURNS),
-            wakes: Semaphore::new(WAKE_TURNS),
+            wakes: pool(WAKE_TURNS),
             last_return: Mutex::default(),
             warned: Mutex::default(),
         }
@@ -159,7 +158,7 @@ impl AdmissionControl {
     /// Lets other tasks run between those that one event has woken.
     pub(super) async fn wake(&self) {
         if self.seats() > WAKE_TURNS {
-            let _turn = self.wakes.acquire().await;
+            let _turn = self.wakes.take(1).await;
             tokio::task::yield_now().await;
         }
     }

@@ -208,6 +208,14 @@ impl Frames {
         }))
     }
 
+    /// Frees the spool of a complete frame. Its sender may repeat the last part, so it stays in memory while there is room.
+    #[doc(hidden)]
+    pub fn keep_complete(&self, digest: &str, frame: &[u8]) {
+        let length = frame.len();
+        let bytes = Arc::new(Mutex::new(ArrivedBytes::InMemory(frame.to_vec())));
+        self.arriving.lock().insert(self.key(digest), ArrivingFrame { length, bytes }, length);
+    }
+
     /// Removes a complete frame that does not match its digest.
     pub fn forget(&self, digest: &str) {
         self.arriving.lock().cache.remove(&self.key(digest));

@@ -14,11 +14,12 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use parking_lot::Mutex;
+use skerry_model::memory::ServerKind;
 use skerry_model::problem::{Outcome, Problem};
 use skerry_pool::{Claim, Pool, PoolName, Size};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use crate::limits::{SPOOL_BLOCK_BYTES, SPOOL_BYTES_MAX};
+use crate::limits::{EDGE_SPOOL_BYTES_MAX, SPOOL_BLOCK_BYTES, SPOOL_BYTES_MAX};
 
 static SPACE: OnceLock<Space> = OnceLock::new();
 
@@ -46,8 +47,9 @@ pub struct Spool {
 }
 
 /// Lets the servers of this process spool into a folder. Only the first call has an effect.
-pub fn use_folder(folder: &Path) {
-    let bytes = Pool::new(PoolName::Spool, Size::of(SPOOL_BYTES_MAX));
+pub fn use_folder(folder: &Path, kind: ServerKind) {
+    let limit = if kind == ServerKind::Edge { EDGE_SPOOL_BYTES_MAX } else { SPOOL_BYTES_MAX };
+    let bytes = Pool::new(PoolName::Spool, Size::of(limit));
     SPACE.get_or_init(|| Space { folder: folder.to_owned(), bytes, file: Mutex::default() });
 }
 
@@ -189,7 +191,7 @@ mod tests {
     use super::*;
 
     pub(super) fn enable() {
-        use_folder(&std::env::temp_dir());
+        use_folder(&std::env::temp_dir(), ServerKind::Core);
     }
 
     pub(super) fn content(length: usize) -> Vec<u8> {

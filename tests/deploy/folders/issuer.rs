@@ -12,8 +12,8 @@ use crate::issuers::provider::Provider;
 const FORMAT_MIN: u16 = 14;
 /// The first one that has selectors and required claims.
 const SELECTORS_FORMAT: u16 = 16;
-/// The first one that has blocked users.
-const BLOCKS_FORMAT: u16 = 17;
+/// The first one that has blocked users, tenant claims and quotas.
+const TENANTS_FORMAT: u16 = 17;
 
 fn put(core: &Guarded, key: &str, token: &str) -> Value {
     core.send(core.request("PUT", &document("", "items", key), Some(token)).json(&json!({ "done": true })))
@@ -44,30 +44,41 @@ fn users_sign_in_with_the_stored_keys_and_rights() {
 }
 
 #[test]
-fn a_blocked_user_stays_blocked() {
-    for folder in unpacked(&[&format!("issuer-{BLOCKS_FORMAT}")]) {
+fn blocks_tenants_and_quotas_stay() {
+    for folder in unpacked(&[&format!("issuer-{TENANTS_FORMAT}")]) {
         let options = [&KEEP_EVERYTHING[..], &["--http-plain"]].concat();
         let core = Guarded::as_it_is(Cluster::start_in(folder, programs(), 1, 2, &options), Trust::Nobody);
         let listed: Value = core.operator(&["user", "list", "--json"]).unwrap().parse().unwrap();
         assert_eq!(listed["users"][0]["name"], "app:bob");
+        let issuers: Value = core.operator(&["issuer", "list", "--json"]).unwrap().parse().unwrap();
+        let token = Provider::start().token(json!({ "iss": issuers["issuers"][0]["spec"]["issuer"], "org": "north" }));
+        let explained = core.operator(&["token", "explain", &token]).unwrap();
+        assert!(explained.contains("the tenant app:north") && explained.contains("5 B of 1.0 KiB"), "{explained}");
     }
 }
 
 pub(super) fn make(binaries: Binaries, format: &str) {
-    if format.parse::<u16>().unwrap() < FORMAT_MIN {
+    let number: u16 = format.parse().unwrap();
+    if number < FORMAT_MIN {
         return;
     }
     let mut core = Guarded::of(Cluster::start_with(binaries, 1, 2, &["--http-plain"]), Trust::Nobody);
     let provider = Provider::start();
-    let add =
-        ["issuer", "add", "app", "--issuer", &provider.url, "--audience", "skerry", "--may", "write:items/{sub}/"];
-    let selectors: &[&str] = &["--may", "read:orders:to={sub}", "--require", "sub=ann"];
-    core.operator(
-        &[&add[..], if format.parse::<u16>().unwrap() < SELECTORS_FORMAT { &[] } else { selectors }].concat(),
-    )
-    .unwrap();
-    until("the user's write", || put(&core, "ann%2Fold", &provider.token(json!({})))["etag"].as_str().map(drop));
-    if format.parse::<u16>().unwrap() >= BLOCKS_FORMAT {
+    let mut add =
+        vec!["issuer", "add", "app", "--issuer", &provider.url, "--audience", "skerry", "--may", "write:items/{sub}/"];
+    if number >= SELECTORS_FORMAT {
+        add.extend(["--may", "read:orders:to={sub}", "--require", "sub=ann"]);
+    }
+    if number >= TENANTS_FORMAT {
+        add.extend(["--tenant-claim", "org", "--attachment-quota", "1KiB"]);
+    }
+    core.operator(&add).unwrap();
+    let token = provider.token(json!({}));
+    until("the user's write", || put(&core, "ann%2Fold", &token)["etag"].as_str().map(drop));
+    if number >= TENANTS_FORMAT {
+        let photo = document("", "items", "ann%2Fphoto");
+        let attached = core.send(core.request("POST", &format!("{photo}/attachments"), Some(&token)).body("photo"));
+        assert!(core.send(core.request("PUT", &photo, Some(&token)).json(&attached))["etag"].is_string());
         core.operator(&["user", "block", "app:bob"]).unwrap();
     }
     assert!(core.cluster.node(0).stop());

@@ -80,7 +80,7 @@ fn a_node_with_a_full_disk_gives_up_leadership_until_it_has_space() {
     until("space", || cluster.cli(&["cluster", "transfer-leader", "--shard", "0", "--to", "1"]).ok());
     assert_eq!(cluster.leader(), 0);
     let said = cluster.node(0).said();
-    assert_eq!(said.matches("the disk is nearly full").count(), 1, "{said}");
+    assert_eq!(said.matches("the disk is nearly full: writes are refused").count(), 1, "{said}");
     assert_eq!(said.matches("the disk has space again").count(), 1, "{said}");
 }
 

@@ -79,7 +79,7 @@ pub(super) enum Replica {
         /// Name of the cluster
         name: Origin,
     },
-    /// Refuse an edge from now on, for example because the device was stolen
+    /// Refuse an edge from now on. If a user has signed in on a stolen device, block that user too
     #[command(after_help = "Example:\n  skerry replica block shop-1")]
     Block {
         /// Name of the edge

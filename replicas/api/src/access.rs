@@ -54,6 +54,9 @@ pub fn only_reads(method: &Method, uri: &Uri) -> bool {
     method.is_safe() || queried_collection(uri.path()).is_some()
 }
 
+/// The parameters of reads that a node may answer without its cluster.
+const STALE_READS: [&str; 4] = ["consistency=local", "as_of=", "min_scn=", "max_staleness="];
+
 /// Headers that a proxy adds.
 static PROXIED: [HeaderName; 6] = [
     FORWARDED,
@@ -251,10 +254,10 @@ pub enum Needed {
 /// How recent a server's knowledge of revocations must be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Freshness {
-    /// For reads: a node that is cut off from its cluster still answers local reads and shows its metrics.
+    /// A node that is cut off from its cluster still answers local reads, and shows its status and its metrics.
     Any,
-    /// For writes: a node that was cut off must not forward the writes of a sender who has lost access meanwhile.
-    /// A forwarded request does not name its sender, so the leader cannot check it again.
+    /// A node that was cut off must not forward the writes of a sender who has lost access meanwhile, nor catch up and then show
+    /// that sender new documents. A forwarded request does not name its sender, so the leader cannot check it again.
     Recent,
 }
 
@@ -271,6 +274,15 @@ pub trait Principals: Send + Sync + 'static {
     /// # Errors
     /// A problem if that cannot be said at the moment.
     fn redeem(&self, ticket: &str) -> Result<Option<Principal>, Problem>;
+
+    /// Makes the server's knowledge of revocations [recent](Freshness::Recent).
+    ///
+    /// # Errors
+    /// A problem if the server is cut off from its cluster.
+    #[doc(hidden)]
+    fn be_recent(&self) -> BoxFuture<'_, Result<(), Problem>> {
+        future::ready(Ok(())).boxed()
+    }
 
     /// Whether the token of somebody who was found before has been revoked, has expired, or has other rights now.
     ///
@@ -299,6 +311,10 @@ impl Principals for WithAdmin {
 
     fn redeem(&self, ticket: &str) -> Result<Option<Principal>, Problem> {
         self.others.redeem(ticket)
+    }
+
+    fn be_recent(&self) -> BoxFuture<'_, Result<(), Problem>> {
+        self.others.be_recent()
     }
 
     fn is_revoked(&self, principal: &Principal) -> Result<bool, Problem> {
@@ -347,7 +363,8 @@ pub(crate) async fn admit(
     }
     // Watched from before the check, so that no change is missed.
     let changes = principals.changes();
-    let sender = identify(&**principals, request.method(), request.uri(), request.headers()).await;
+    let freshness = freshness_for(request.method(), request.uri(), needed.as_ref().ok());
+    let sender = identify(&**principals, request.method(), request.uri(), request.headers(), freshness).await;
     set_anonymous(client, sender.is_err());
     let principal = authorize_route(sender?, needed?, request.uri())?;
     let tenure =
@@ -357,6 +374,14 @@ pub(crate) async fn admit(
         *request.body_mut() = Body::new(UntilRevoked { body, tenure: tenure.clone(), began: Instant::now() });
     }
     Ok(Admission { principal, tenure: Some(tenure) })
+}
+
+/// Writes and linearizable reads of documents ask the cluster anyway.
+fn freshness_for(method: &Method, uri: &Uri, needed: Option<&Needed>) -> Freshness {
+    let reads_documents = matches!(needed, Some(Needed::Right(Right::Read(_)) | Needed::Some(_)));
+    let mut parameters = uri.query().unwrap_or_default().split('&');
+    let may_be_stale = parameters.any(|parameter| STALE_READS.iter().any(|start| parameter.starts_with(start)));
+    if only_reads(method, uri) && (may_be_stale || !reads_documents) { Freshness::Any } else { Freshness::Recent }
 }
 
 /// Breaks off the response to a read once the sender's token is revoked.
@@ -515,22 +540,31 @@ async fn identify(
     method: &Method,
     uri: &Uri,
     headers: &HeaderMap,
+    freshness: Freshness,
 ) -> Result<Principal, Problem> {
     let unauthenticated = |detail: &str| Problem::new(ProblemKind::Unauthenticated, detail);
     let mut headers = headers.get_all(AUTHORIZATION).iter();
     let Some(header) = headers.next() else {
         let detail = "this server needs a token: send it as `Authorization: Bearer …`, or set SKERRY_TOKEN";
-        let is_stream =
-            method == Method::GET && (uri.path() == AUTOMERGE || has_events(uri.path()) || is_download(uri.path()));
-        let ticket = ticket_in(uri).filter(|_| is_stream);
-        return principals.redeem(ticket.ok_or_else(|| unauthenticated(detail))?)?.ok_or_else(invalid_ticket);
+        let ticket = ticket_in(uri).filter(|_| takes_ticket(method, uri)).ok_or_else(|| unauthenticated(detail))?;
+        // Strangers must not make the node ask its leader.
+        principals.redeem(ticket)?.ok_or_else(invalid_ticket)?;
+        principals.be_recent().await?;
+        return principals.redeem(ticket)?.ok_or_else(invalid_ticket);
     };
     let (scheme, token) = header.to_str().ok().and_then(|header| header.split_once(' ')).unwrap_or_default();
     if headers.next().is_some() || !scheme.eq_ignore_ascii_case("bearer") {
         return Err(unauthenticated("the Authorization header must appear once and have the form `Bearer TOKEN`"));
     }
-    let freshness = if only_reads(method, uri) { Freshness::Any } else { Freshness::Recent };
     principals.find(token.trim_start(), freshness).await?.ok_or_else(unknown_token)
+}
+
+fn takes_ticket(method: &Method, uri: &Uri) -> bool {
+    match *method {
+        Method::GET => uri.path() == AUTOMERGE || has_events(uri.path()) || is_download(uri.path()),
+        Method::HEAD => is_download(uri.path()),
+        _ => false,
+    }
 }
 
 /// Through a proxy on the same machine, every visitor would be a local one.

@@ -1,6 +1,7 @@
 //! Blocked users, and blocked devices of users.
 
 use std::io::Read;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use skerry_edge::{Address, Write, blocking};
@@ -54,6 +55,25 @@ fn a_blocked_user_loses_tokens_tickets_and_streams_at_every_node() {
     assert_eq!(edge.inner().status().stranded, 0);
     core.operator(&["get", "items", "ann/1"]).unwrap();
     assert!(!core.operator(&["user", "list"]).unwrap().contains("app:ann"));
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "a node has one second to learn of a block")]
+fn a_node_that_has_missed_a_block_catches_up_before_it_serves_the_user() {
+    let (mut core, provider) = start(3, &[]);
+    let ann = provider.token(json!({}));
+    let secret = "/v1/collections/items/documents/ann%2Fsecret";
+    let url = core.cluster.url(2);
+    assert_eq!(core.ask("DELETE", &format!("{url}{secret}"), Some(&ann)).0, 404);
+    core.cluster.node(2).signal("STOP");
+    until("the block", || core.operator(&["user", "block", "app:ann"]).ok());
+    until("the secret", || core.operator(&["put", "items", "ann/secret", "{}"]).ok());
+    std::thread::sleep(Duration::from_secs(1));
+    let requests = ["GET", "DELETE"].map(|method| RawRequest::begin(&url, &format!("{method} {secret}"), &ann, ""));
+    core.cluster.node(2).signal("CONT");
+    for mut request in requests {
+        contains(request.hear("}"), "has blocked the user app:ann");
+    }
 }
 
 #[test]

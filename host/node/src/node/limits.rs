@@ -36,6 +36,9 @@ pub const CUT_PAUSE: Duration = Duration::from_millis(20);
 pub const GRANT_UNUSED_MAX: Duration = Duration::from_secs(1);
 /// How long a node may answer "nothing new" after it has asked the leaders of all shards how far their logs have come.
 pub const IN_TOUCH: Duration = Duration::from_secs(5);
+/// How long a node trusts its tokens and blocks after it has asked the leader of shard 0 how far the log has come.
+#[doc(hidden)]
+pub const ACCESS_STALENESS_MAX: Duration = Duration::from_secs(1);
 /// A shard's log may have this many bytes, however small its state is.
 pub const LOG_BYTES_ALLOWED_MIN: u64 = 8 << 20;
 /// How often a log that is larger than its state causes a flush of the state.

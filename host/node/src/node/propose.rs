@@ -53,7 +53,7 @@ use crate::consensus::network::message::{Lane, Request, Response};
 use crate::consensus::state_machine::StateMachine;
 use crate::evaluate::limits::RECORD_BYTES_MAX;
 use crate::fusion::slots::Touched;
-use crate::node::limits::{IN_FLIGHT_PATIENCE, IN_TOUCH, PROPOSAL_TIMEOUT, READ_TIMEOUT};
+use crate::node::limits::{ACCESS_STALENESS_MAX, IN_FLIGHT_PATIENCE, IN_TOUCH, PROPOSAL_TIMEOUT, READ_TIMEOUT};
 use crate::shard::log_effect::{Admission, CredentialChange, Invalidation, LogEffect, LogRecord, RepeatableEffect};
 use crate::shard::raft::{Command, LeaderTerm, Raft};
 use crate::shard::record::{Applied, Effect};
@@ -251,7 +251,8 @@ impl Node {
     }
 
     /// Makes sure that this node is not cut off from the cluster: within the last [`IN_TOUCH`] it has taken the read
-    /// index of every shard and applied the logs up to there. Later callers share the result.
+    /// index of every shard and applied the logs up to there. Later callers share the result. Its tokens and blocks
+    /// are even more recent, so that no stream sends new changes to somebody who has lost access.
     ///
     /// # Errors
     /// A problem of kind `unavailable` when the node is cut off from the cluster, or no longer part of it.
@@ -259,7 +260,7 @@ impl Node {
         for shard in self.shards() {
             self.be_recent(shard, IN_TOUCH).await?;
         }
-        Ok(())
+        self.be_recent(self.catalog_shard(), ACCESS_STALENESS_MAX).await
     }
 
     /// Makes sure that this node's rows have every write that was answered longer than `staleness` ago. Callers within

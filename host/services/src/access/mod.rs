@@ -34,7 +34,7 @@ use crate::consensus::network::message::{Lane, Request, Response};
 use crate::evaluate::storage_problem;
 use crate::membership::limits::STEER_PAUSE;
 use crate::node::Node;
-use crate::node::limits::{IN_TOUCH, PROPOSAL_TIMEOUT};
+use crate::node::limits::{ACCESS_STALENESS_MAX, PROPOSAL_TIMEOUT};
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
 use crate::node::shard::Shard;
@@ -415,11 +415,11 @@ fn only_enrols() -> Problem {
 impl Principals for AccessService {
     fn find<'a>(&'a self, text: &'a str, freshness: Freshness) -> BoxFuture<'a, Result<Option<Principal>, Problem>> {
         let shard = self.0.node.catalog_shard();
-        if freshness == Freshness::Recent && !shard.grants.was_current_within(IN_TOUCH) {
+        if freshness == Freshness::Recent && !shard.grants.was_current_within(ACCESS_STALENESS_MAX) {
             return Box::pin(async move {
                 // Checks the token first, so that strangers cannot make this node ask the leader.
                 let Some(_) = self.find(text, Freshness::Any).await? else { return Ok(None) };
-                self.0.node.read_index(shard).await?;
+                self.be_recent().await?;
                 self.find(text, Freshness::Any).await
             });
         }
@@ -452,6 +452,10 @@ impl Principals for AccessService {
             Ok(Some(principal))
         }
         .boxed()
+    }
+
+    fn be_recent(&self) -> BoxFuture<'_, Result<(), Problem>> {
+        self.0.node.be_recent(self.0.node.catalog_shard(), ACCESS_STALENESS_MAX).boxed()
     }
 
     fn is_revoked(&self, principal: &Principal) -> Result<bool, Problem> {

@@ -2,7 +2,8 @@
 //! sends nothing, stops in the middle of a request or does not read its answer is disconnected after
 //! [`SILENCE_MAX`](crate::limits::SILENCE_MAX). After a request with credentials, the next one may take longer to arrive.
 //! When the limit of connections is reached, those that have been idle for the longest time are closed.
-//! The connection of a client without credentials always counts as idle.
+//! The connection of a client without credentials always counts as idle. If hardly any are idle, the tenant with the
+//! most endless streams loses some of them.
 
 use std::pin::pin;
 use std::sync::Arc;

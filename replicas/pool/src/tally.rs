@@ -37,6 +37,8 @@ pub enum PoolName {
     Store,
     /// Threads and streams of the console.
     Console,
+    /// Connections of a full server that carry endless streams.
+    Connections,
 }
 
 /// The events of all pools with one name, since the process has started.
@@ -49,7 +51,7 @@ pub struct Tally {
 static TALLIES: [Tally; PoolName::ALL.len()] = [const { Tally::new() }; PoolName::ALL.len()];
 
 impl PoolName {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Requests,
         Self::Responses,
         Self::Files,
@@ -62,6 +64,7 @@ impl PoolName {
         Self::Plugins,
         Self::Store,
         Self::Console,
+        Self::Connections,
     ];
 
     /// The name in metrics and logs.
@@ -80,6 +83,7 @@ impl PoolName {
             Self::Plugins => "plugins",
             Self::Store => "store",
             Self::Console => "console",
+            Self::Connections => "connections",
         }
     }
 
@@ -88,7 +92,7 @@ impl PoolName {
         &TALLIES[self as usize]
     }
 
-    pub(crate) fn note_refusal(self, tenant: &Tenant) {
+    pub fn note_refusal(self, tenant: &Tenant) {
         self.tally().refusals.fetch_add(1, Relaxed);
         if self.tally().is_due_for_log() {
             tracing::warn!(pool = self.label(), tenant = &**tenant.name(), "a pool has no room for a tenant");

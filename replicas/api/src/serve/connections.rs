@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use skerry_pool::{PoolName, Tenant};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -42,6 +43,8 @@ pub(super) struct Connection {
     pub(super) is_writing: AtomicBool,
     /// Whether the last request to a guarded server had no valid credentials.
     pub(super) is_anonymous: Arc<AtomicBool>,
+    /// The tenant to whom an endless stream is being sent.
+    pub(super) streams_to: Mutex<Option<Tenant>>,
     /// [`Registry::opened`] at the last answer to a request with credentials.
     used: AtomicU64,
     /// The end of the [`GRACE_PERIOD`]. The first answer ends that period earlier.
@@ -82,6 +85,7 @@ pub(super) struct Opened {
 impl Opened {
     pub(super) fn note_answer(&self) {
         let Connection { is_busy, has_sent, is_anonymous, used, has_answered, had_credentials, .. } = &*self.connection;
+        *self.connection.streams_to.lock() = None;
         has_answered.store(true, Relaxed);
         if !is_anonymous.load(Relaxed) {
             had_credentials.store(true, Relaxed);
@@ -120,6 +124,10 @@ impl Connections {
     pub(super) fn close_idle(&self) {
         let (open, now) = (self.0.open.lock(), Instant::now());
         let mut idle: Vec<_> = open.values().filter(|it| it.is_idle() && !it.close.is_cancelled()).collect();
+        let share = open.len() / CLOSED_ONE_IN;
+        if idle.len() < share {
+            close_streams(open.values(), share);
+        }
         idle.sort_by_cached_key(|it| it.used.load(Relaxed));
         idle.truncate(idle.len().div_ceil(CLOSED_ONE_IN));
         // Filtering first would let a flood of new connections drive out recently used connections.
@@ -131,6 +139,22 @@ impl Connections {
         let mut closed = self.0.closed.subscribe();
         self.0.open.lock().values().for_each(|connection| connection.close.cancel());
         while self.count() > 0 && closed.changed().await.is_ok() {}
+    }
+}
+
+/// Closes the newest streams of the tenant that has most, unless all streams together are within the `share`. Their clients reconnect.
+fn close_streams<'a>(oldest_first: impl Iterator<Item = &'a Arc<Connection>>, share: usize) {
+    let mut by_tenant = BTreeMap::<Tenant, Vec<_>>::new();
+    for connection in oldest_first {
+        if let Some(tenant) = connection.streams_to.lock().clone() {
+            by_tenant.entry(tenant).or_default().push(connection);
+        }
+    }
+    if by_tenant.values().map(Vec::len).sum::<usize>() > share
+        && let Some((tenant, streams)) = by_tenant.iter().max_by_key(|(_, streams)| streams.len())
+    {
+        PoolName::Connections.note_refusal(tenant);
+        streams.iter().rev().take(streams.len().div_ceil(CLOSED_ONE_IN)).for_each(|stream| stream.close.cancel());
     }
 }
 
@@ -159,6 +183,25 @@ mod tests {
         };
         tokio::join!(connections.make_room(4), closed);
         assert!([busy, used, new].iter().all(|it| !it.connection.close.is_cancelled()));
+    }
+
+    #[tokio::test]
+    async fn without_idle_connections_the_tenant_with_most_streams_loses_its_newest() {
+        let connections = Connections::default();
+        let open = |tenant: Option<&str>| {
+            let opened = connections.open(None);
+            opened.connection.is_busy.store(true, Relaxed);
+            *opened.connection.streams_to.lock() = tenant.map(|name| Tenant::named(name.into()));
+            opened
+        };
+        let closed = |all: &[Opened]| {
+            connections.close_idle();
+            Vec::from_iter((0..all.len()).filter(|at| all[*at].connection.close.is_cancelled()))
+        };
+        let mut all = Vec::from_iter([None; 64].into_iter().chain([Some("modest"); 2]).map(open));
+        assert!(closed(&all).is_empty());
+        all.extend([Some("greedy"); 40].into_iter().chain([Some("modest")]).map(open));
+        assert_eq!(closed(&all), [104, 105]);
     }
 
     #[tokio::test(start_paused = true)]

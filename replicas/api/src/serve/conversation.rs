@@ -152,6 +152,7 @@ async fn answer(busy: Busy, request: Request, shared: Option<RequestBody>) -> Re
     }
     let is_endless = response.extensions().get::<Endless>().is_some();
     if is_endless {
+        *connection.streams_to.lock() = response.extensions_mut().remove();
         // Without this header, nginx collects events until its buffer is full.
         response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
         // So does a proxy that compresses.

@@ -18,10 +18,12 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{Spool, is_in_use};
 use crate::limits::{SLOW_CLIENT_AFTER, SPOOL_BLOCK_BYTES};
 
-pub(crate) fn send_for(tenant: Tenant, response: Response) -> Response {
+pub(crate) fn send_for(tenant: Tenant, mut response: Response) -> Response {
     if response.body().size_hint().exact().is_some_and(|bytes| bytes <= SPOOL_BLOCK_BYTES as u64) {
         return response;
     }
+    // A full server closes streams by their tenant.
+    response.extensions_mut().insert(tenant.clone());
     response.map(|body| Body::new(OutgoingBody { body, tenant, chunk: None }))
 }
 

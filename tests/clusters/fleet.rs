@@ -155,6 +155,17 @@ fn a_push_and_its_long_poll_leave_a_node_that_hangs() {
 }
 
 #[test]
+fn a_command_passes_a_node_that_hangs() {
+    let mut cluster = start(3, 1);
+    let follower = (cluster.leader() + 1) % 3;
+    let urls = [follower, cluster.leader()].map(|node| cluster.url(node)).join(",");
+    cluster.node(follower).signal("STOP");
+    let written = cluster.cli_through(&urls, &["put", "orders", "sale", "{}"]);
+    cluster.node(follower).signal("CONT");
+    written.unwrap();
+}
+
+#[test]
 fn a_small_subscription_gets_each_change_from_a_backlog_of_others() {
     let cluster = start(1, 2);
     let (core, edge) = (cluster.url(0), Edge::start_with(&cluster, "shop", &["--subscribe", "orders/own-"]));

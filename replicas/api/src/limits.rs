@@ -165,6 +165,9 @@ pub const CATALOG_TIMEOUT: Duration = Duration::from_secs(120);
 pub const SYNC_TIMEOUT: Duration = Duration::from_secs(150);
 /// The time after which the client finds out why an answer takes long.
 pub const NOTICE_AFTER: Duration = Duration::from_secs(2);
+/// How long a client of several nodes waits for a sign of life from one of them, before its first request.
+#[cfg(feature = "http")]
+pub(crate) const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a client with retries repeats a request.
 pub const RETRIES_MAX: usize = 3;
 /// How often the client repeats a commit, or a transaction with a key, that has got no certain answer.

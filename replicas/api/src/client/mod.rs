@@ -45,6 +45,7 @@ use skerry_model::request::{
 };
 use skerry_model::{CollectionName, NodeId, PluginDigest, PluginName, RestorePointName, TokenName};
 use skerry_tls::{ClientConfig, Trust};
+use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 
 pub use self::bulk::BulkWritten;
@@ -66,8 +67,8 @@ use crate::bodies::{
 use crate::conditions;
 use crate::issuers::HistoryWithUsers;
 use crate::limits::{
-    ARCHIVE_TIMEOUT, CATALOG_TIMEOUT, CONNECT_TIMEOUT, NOTICE_AFTER, RETRIES_MAX, RETRY_DELAY_MAX, RETRY_DELAY_MIN,
-    SYNC_TIMEOUT,
+    ARCHIVE_TIMEOUT, CATALOG_TIMEOUT, CONNECT_TIMEOUT, FIRST_CONTACT_TIMEOUT, NOTICE_AFTER, RETRIES_MAX,
+    RETRY_DELAY_MAX, RETRY_DELAY_MIN, SYNC_TIMEOUT,
 };
 use crate::maintenance::{MAINTENANCE, Maintenance};
 use crate::wire::{ListedBody, PageBody, WrittenBody, media};
@@ -84,6 +85,8 @@ pub struct Client {
     /// The URLs that the caller gave. They differ from `nodes` when the client uses an admin socket.
     given_urls: Arc<[String]>,
     preferred: Arc<AtomicUsize>,
+    /// Set once the client has looked for a node that does not hang.
+    first_contact: Arc<OnceCell<()>>,
     /// Sent with every request.
     headers: HeaderMap,
     retries: usize,
@@ -138,6 +141,7 @@ impl Client {
             given_urls: if socket.is_some() { urls.into() } else { nodes.clone().into() },
             nodes: nodes.into(),
             preferred: Arc::default(),
+            first_contact: Arc::default(),
             headers: token.map(bearer).transpose()?.into_iter().map(|token| (AUTHORIZATION, token)).collect(),
             retries: 0,
             timeout: None,
@@ -779,9 +783,23 @@ impl Client {
         self.preferred.store(next, Ordering::Relaxed);
     }
 
+    /// Prefers the first node that does not hang. A write could not be sent to another node after a timeout.
+    async fn pass_hung_nodes(&self) {
+        let probe = Request::get("/healthz".to_owned()).timeout(FIRST_CONTACT_TIMEOUT);
+        for (at, node) in self.nodes.iter().enumerate() {
+            match probe.send(&self.connection, node, &HeaderMap::new(), None).await {
+                Err(Error::TimedOut { .. } | Error::Unreachable { .. }) => {}
+                Ok(_) | Err(_) => return self.preferred.store(at, Ordering::Relaxed),
+            }
+        }
+    }
+
     /// Sends a request to the first node that can be reached and is available, beginning with the node that answered
     /// last.
     async fn send_once(&self, request: &Request, deadline: Option<Instant>) -> Result<Answer, Error> {
+        if self.nodes.len() > 1 {
+            self.first_contact.get_or_init(|| Box::pin(self.pass_hung_nodes())).await;
+        }
         let preferred = self.preferred.load(Ordering::Relaxed);
         let mut failed: Option<Error> = None;
         for at in (0..self.nodes.len()).map(|step| (preferred + step) % self.nodes.len()) {
@@ -797,6 +815,9 @@ impl Client {
                 }
                 answer => {
                     self.preferred.store(at, Ordering::Relaxed);
+                    if matches!(answer, Err(Error::TimedOut { .. })) {
+                        self.prefer_next_node();
+                    }
                     return answer;
                 }
             }

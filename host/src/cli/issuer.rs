@@ -61,7 +61,13 @@ impl Issuer {
             Self::Add { name, issuer, jwks, audience, require, may, tenant_claim, attachment_quota } => {
                 let audience = audience.unwrap_or_default();
                 let spec = IssuerRequest { issuer, jwks, audience, may, require, tenant_claim, attachment_quota };
+                let before = patiently("reading", client.all_issuers()).await?;
                 patiently("fetching keys", client.request_issuer(&name, &spec)).await?;
+                for option in dropped_options(&before, &name, &spec) {
+                    output.warn(&format!(
+                        "the issuer {name} no longer has {option}: to keep it, repeat the command with it"
+                    ));
+                }
                 warn_of_selectors(client, spec.may.iter().filter_map(AnyRight::scope), output).await;
                 output.show(&json!({ "added": name }), |_| format!("the users of {name} can sign in"))?;
             }
@@ -73,6 +79,16 @@ impl Issuer {
         }
         Ok(())
     }
+}
+
+/// The restrictions that new settings take from an issuer, as options of `issuer add`.
+fn dropped_options(before: &AllIssuers, name: &TokenName, new: &IssuerRequest) -> Vec<String> {
+    let Some(old) = before.issuers.iter().find(|listed| listed.name == name.as_str()) else { return Vec::new() };
+    let required = old.require.iter().filter(|it| !new.require.contains(it)).map(|it| format!("--require {it}"));
+    let claim = old.tenant_claim.iter().filter(|_| new.tenant_claim.is_none()).map(|it| format!("--tenant-claim {it}"));
+    let quota =
+        old.attachment_quota.filter(|_| new.attachment_quota.is_none()).map(|it| format!("--attachment-quota {it}"));
+    required.chain(claim).chain(quota).map(|option| plain(&option).to_string()).collect()
 }
 
 fn table(list: &AllIssuers) -> String {
@@ -96,4 +112,22 @@ fn table(list: &AllIssuers) -> String {
         ]);
     }
     table.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_restrictions_that_are_gone_are_named() {
+        let spec = json!({ "issuer": "https://id.example", "audience": "skerry", "may": ["read"] });
+        let listed = json!({
+            "name": "app", "spec": spec, "keys": [], "require": ["scope=sync"], "tenant_claim": "org", "attachment_quota": 7,
+        });
+        let before = serde_json::from_value(json!({ "issuers": [listed] })).unwrap();
+        let new = IssuerRequest { attachment_quota: Some(8), ..serde_json::from_value(spec).unwrap() };
+        let dropped = |name: &str| dropped_options(&before, &name.parse().unwrap(), &new);
+        assert_eq!(dropped("app"), ["--require scope=sync", "--tenant-claim org"]);
+        assert!(dropped("other").is_empty());
+    }
 }

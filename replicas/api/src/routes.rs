@@ -475,7 +475,7 @@ async fn write<D: Documents>(
         return Err(Problem::new(ProblemKind::Malformed, detail).into());
     }
     let waiter = clusters.prepare(parameters.wait, [&at]).await?;
-    served.files.request_copies(sender.as_deref(), &at, &request.write).await?;
+    served.files.request_copies(sender.as_deref(), &[(&at, &request.write)]).await?;
     let Marked { result, is_repeated } = match (parameters.transaction, key?) {
         (None, None) if let Some(id) = restore => {
             let authority = known(sender)?.authority_in_restore(id);
@@ -544,7 +544,7 @@ async fn settle<D: Documents>(
     let open = served.conflicts(&sender, at.clone(), Consistency::Linearizable).await?;
     let request = settle.into_write(open.into(), &conditions)?;
     let waiter = served.clusters.prepare(wait, [&at]).await?;
-    served.files.request_copies(sender.as_deref(), &at, &request.write).await?;
+    served.files.request_copies(sender.as_deref(), &[(&at, &request.write)]).await?;
     let written = match served.transactions.waiting_edge(wait)? {
         Some(edge) => write_through(edge, at, request).await?,
         None => served.write(sender.as_deref(), at, request).await?,

@@ -53,7 +53,7 @@ fn blocks_tenants_and_quotas_stay() {
         let issuers: Value = core.operator(&["issuer", "list", "--json"]).unwrap().parse().unwrap();
         let token = Provider::start().token(json!({ "iss": issuers["issuers"][0]["spec"]["issuer"], "org": "north" }));
         let explained = core.operator(&["token", "explain", &token]).unwrap();
-        assert!(explained.contains("the tenant app:north") && explained.contains("5 B of 1.0 KiB"), "{explained}");
+        assert!(explained.contains("the tenant app:north") && explained.contains("4.0 KiB of 1.0 MiB"), "{explained}");
     }
 }
 
@@ -70,7 +70,7 @@ pub(super) fn make(binaries: Binaries, format: &str) {
         add.extend(["--may", "read:orders:to={sub}", "--require", "sub=ann"]);
     }
     if number >= TENANTS_FORMAT {
-        add.extend(["--tenant-claim", "org", "--attachment-quota", "1KiB"]);
+        add.extend(["--tenant-claim", "org", "--attachment-quota", "1MiB"]);
     }
     core.operator(&add).unwrap();
     let token = provider.token(json!({}));

@@ -4,6 +4,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use skerry_api::attachments::{FileCall, FileId, FileRequest};
 use skerry_edge::{Address, Write};
 use skerry_tests::processes::until;
 
@@ -68,6 +69,76 @@ fn unnamed_files_and_copies_count_until_they_are_erased() {
 }
 
 #[test]
+fn a_write_without_room_for_its_copies_takes_none_and_fails_no_other_write() {
+    let (core, provider) = start(1, &["--attachment-quota", "700KiB"]);
+    let ann = provider.token(json!({}));
+    let value = json!({ "photo": upload(&core, &ann, "ann/1")["attachment"] });
+    let post = |path: &str, keys: &[&str]| {
+        let writes = Vec::from_iter(keys.iter().map(|key| json!({ "put": key, "value": value })));
+        core.send(core.request("POST", path, Some(&ann)).json(&json!({ "write": writes })))
+    };
+    post("/v1/transactions", &["items/ann/1"]);
+    contains(&post("/v1/transactions", &["items/ann/2", "items/ann/3"])["detail"], "is adding 600.0 KiB");
+    contains(explain(&core, &ann), "300.0 KiB of");
+    contains(post("/v1/collections/items/documents", &["ann/2", "ann/3", "ann/1"]), NO_ROOM);
+    assert_eq!(["ann/2", "ann/3"].map(|key| core.operator(&["get", "items", key]).is_ok()), [true, false]);
+}
+
+#[test]
+fn repeats_need_no_room_and_take_none() {
+    let (core, provider) = start(1, &["--attachment-quota", "305KiB"]);
+    let store = use_store(&core);
+    let ann = provider.token(json!({}));
+    let attached = upload(&core, &ann, "ann/1");
+    assert_eq!(upload(&core, &ann, "ann/1"), attached);
+    let name = attached["attachment"].as_str().unwrap().parse().unwrap();
+    let file = FileId { at: Address::new("items", "ann/1").unwrap(), name };
+    let call = FileCall::File { file, as_of: None, request: FileRequest::Write(0, vec![7; FILE_BYTES].into()) };
+    let answer = core.bytes(core.request("POST", "/v1/attachments/transfers", Some(&ann)).body(call.encode()));
+    contains(String::from_utf8_lossy(&answer), "Written");
+    assert_eq!(parts_in(&store), 1);
+    let attach_nothing = |key| core.ask("POST", &files(key), Some(&ann)).0;
+    assert_eq!(["ann/2", "ann/3"].map(attach_nothing), [201, 422]);
+}
+
+#[test]
+fn a_requested_copy_follows_once_the_quota_is_raised() {
+    let (core, provider) = start(1, &["--attachment-quota", "400KiB"]);
+    let ann = provider.token(json!({}));
+    let name = upload(&core, &provider.token(json!({ "sub": "bob" })), "bob/1")["attachment"].clone();
+    for key in ["1", "2"] {
+        let document = format!("/v1/collections/items/documents/ann%2F{key}");
+        core.send(core.request("PUT", &document, Some(&ann)).json(&json!({ "photo": name })));
+    }
+    assert_eq!(upload(&core, &ann, "ann/1")["attachment"], name);
+    add(&core, &provider.url, &QUOTA).unwrap();
+    let copy = format!("{}/{}", files("ann/2"), name.as_str().unwrap());
+    until("the copy", || (core.ask("HEAD", &copy, Some(&ann)).0 == 200).then_some(()));
+}
+
+#[test]
+fn an_edge_reports_a_refused_copy_and_gives_up_the_files_of_deleted_documents() {
+    let (core, provider) = start(1, &["--attachment-quota", "400KiB"]);
+    let ann = provider.token(json!({}));
+    let attached = upload(&core, &ann, "ann/1");
+    core.send(core.request("PUT", "/v1/collections/items/documents/ann%2F1", Some(&ann)).json(&attached));
+    let edge = open(&core, "phone", &ann);
+    let [copy, video] = ["ann/copy", "ann/video"].map(|key| Address::new("items", key).unwrap());
+    edge.write(copy.clone(), Write::Patch(attached)).unwrap();
+    until("the reason", || edge.attachment_status().error.filter(|error| error.contains(NO_ROOM)));
+    let name = edge.attach(video.clone(), &vec![1; FILE_BYTES][..]).unwrap();
+    edge.write(video.clone(), Write::Patch(json!({ "video": name }))).unwrap();
+    until("the document", || core.operator(&["get", "items", "ann/video"]).ok());
+
+    for at in [copy, video] {
+        edge.write(at, Write::Delete).unwrap();
+    }
+    sync(&edge);
+    until("a clean status", || Some(edge.attachment_status()).filter(|it| it.unsent == 0 && it.error.is_none()));
+    contains(explain(&core, &ann), "300.0 KiB of");
+}
+
+#[test]
 fn simultaneous_uploads_at_all_nodes_stay_within_the_quota() {
     let (core, provider) = start(3, &QUOTA);
     let store = use_store(&core);
@@ -100,6 +171,9 @@ fn an_abandoned_upload_leaves_nothing_in_the_store() {
     let mut upload = RawRequest::begin(&core.cluster.url(0), &line, &ann, "Content-Length: 9000000\r\n");
     upload.0.write_all(&vec![7; 2_500_000]).unwrap();
     until("two parts", || (parts_in(&store) == 2).then_some(()));
+    // The announced bytes count already.
+    let second = core.request("POST", &files("ann/2"), Some(&ann)).body(vec![7; 2_000_000]);
+    contains(&core.send(second)["detail"], NO_ROOM);
     drop(upload);
     until("the parts to be deleted", || (parts_in(&store) == 0).then_some(()));
 }

@@ -83,7 +83,7 @@ fn stored(node: &Node, subject: &Subject) -> Result<Option<Block>, Problem> {
     block::read(&node.catalog_shard().state.store(), subject).map_err(|error| storage_problem(&error))
 }
 
-fn parse_user(name: &str) -> Result<(TokenName, User), Problem> {
+pub(super) fn parse_user(name: &str) -> Result<(TokenName, User), Problem> {
     let parsed = name.split_once(':').and_then(|(issuer, subject)| {
         let issuer: TokenName = issuer.parse().ok()?;
         let user = User::new(&issuer, subject);

@@ -2,10 +2,11 @@
 
 use bytesize::ByteSize;
 use skerry_api::access::Principal;
-use skerry_channel::rights::Rights;
 use skerry_model::compat::reason::OVER_QUOTA;
 use skerry_model::problem::{Problem, ProblemKind};
 
+use super::blocks::parse_user;
+use super::issuers::stored_issuers;
 use crate::evaluate::storage_problem;
 use crate::node::Node;
 use crate::shard::compat::unproven::WriterHash;
@@ -19,11 +20,15 @@ pub(crate) struct Quota {
 
 impl Quota {
     pub(crate) fn of(sender: &Principal) -> Option<Self> {
-        Self::of_writer(sender.user()?.as_str(), &sender.rights)
+        Some(Self { bytes: sender.rights.terms().attachment_quota?, user: sender.user()?.to_string() })
     }
 
-    pub(crate) fn of_writer(user: &str, rights: &Rights) -> Option<Self> {
-        Some(Self { bytes: rights.terms().attachment_quota?, user: user.to_owned() })
+    /// The quota that the issuer gives a writer now. `None` also if the writer is no user.
+    pub(crate) fn of_writer(node: &Node, writer: &str) -> Result<Option<Self>, Problem> {
+        let issuers = stored_issuers(node)?;
+        let issuer = parse_user(writer).ok().and_then(|(issuer, _)| issuers.by_name.get(&issuer));
+        let bytes = issuer.and_then(|issuer| issuer.settings.may.terms().attachment_quota);
+        Ok(bytes.map(|bytes| Self { user: writer.to_owned(), bytes }))
     }
 
     pub(crate) fn uploader(&self) -> WriterHash {
@@ -52,7 +57,9 @@ impl Quota {
         if used.saturating_add(more) <= self.bytes {
             return Ok(());
         }
-        let detail = format!("{OVER_QUOTA}: {}; an administrator can raise it", self.usage(used));
+        let usage = self.usage(used);
+        let detail =
+            format!("{OVER_QUOTA}: {usage}, and is adding {}; an administrator can raise the quota", ByteSize(more));
         Err(Problem::new(ProblemKind::Refused, detail))
     }
 

@@ -10,10 +10,12 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use skerry_api::access::Principal;
+use skerry_api::attachments::routes::NamedFiles;
 use skerry_api::attachments::{Answer, FileId, Naming, unavailable};
 use skerry_channel::authority::Scope;
 use skerry_model::attachment::Attachment;
 use skerry_model::compat::reason::Reason;
+use skerry_model::problem::ProblemKind;
 use skerry_model::request::Address;
 use skerry_store::{Direction, KeyRange};
 use tokio::time::timeout;
@@ -32,6 +34,7 @@ use crate::node::refused::Refused;
 use crate::shard::format::Format;
 use crate::shard::keys::attachment::{self, StoredFile};
 use crate::shard::keys::file_notes::{self, CopyRequest, FileNote, Requester};
+use crate::shard::keys::uploaded;
 use crate::shard::log_effect::RepeatableEffect;
 use crate::shard::transaction::earlier;
 use crate::shard::{DocumentId, read};
@@ -74,24 +77,8 @@ impl AttachmentService {
         names: Vec<Attachment>,
         naming: Naming,
     ) -> Answer<()> {
-        let shard = self.node.shard_of(&at.collection, &at.key);
-        let catalog = shard.state.catalog();
-        if catalog.format < Format::CUSTODY {
-            return Ok(());
-        }
-        let mut waiting = BTreeSet::from_iter(names);
-        // Most writes name only files that their document has, and they need no read barrier.
-        if let Some(collection) = catalog.collection(&at.collection).filter(|_| naming == Naming::Later)
-            && lacking(shard, (collection.id, at.key.clone()), waiting.clone(), naming).await?.is_empty()
-        {
-            return Ok(());
-        }
-        let holder = self.holder(FileUser::Client(sender), at, None).await?;
-        if shard.state.catalog().file_store().is_none() {
-            return Ok(());
-        }
-        holder.check_delivery(naming, &Vec::from_iter(waiting.iter().copied())).await?;
-        waiting = lacking(shard, holder.id.clone(), waiting, naming).await?;
+        let Some((holder, mut waiting)) = self.needed_copies(sender, at, names, naming).await? else { return Ok(()) };
+        let shard = holder.shard;
         let requester = Requester {
             writer: sender.signature().name().to_owned(),
             rights: Arc::clone(&sender.rights),
@@ -99,9 +86,11 @@ impl AttachmentService {
         };
         let copy_all = async {
             for name in waiting.clone() {
-                match holder.copy_from_source(&requester, name).await {
+                let copied = holder.copy_from_source(&requester, name).await;
+                match holder.unless_removed(copied, naming, name).await {
                     Ok(true) => drop(waiting.remove(&name)),
                     Err(problem) if Reason::of(&problem) == Some(Reason::OverQuota) => return Err(problem),
+                    Err(problem) if problem.kind == ProblemKind::DocumentNotFound => drop(waiting.remove(&name)),
                     // After a failure, the job tries again and reports it.
                     Ok(false) | Err(_) => {}
                 }
@@ -114,6 +103,52 @@ impl AttachmentService {
         }
         let note = FileNote::RequestCopies { requester, document: holder.id, names: Vec::from_iter(waiting) };
         self.node.log(shard, RepeatableEffect::NoteFiles(note)).await
+    }
+
+    /// Refuses the writes of one request before any file is copied for them, unless the sender's quota has room for all copies.
+    pub(super) async fn check_room_for_copies(&self, sender: &Principal, named: &[NamedFiles]) -> Answer<()> {
+        let Some(quota) = Quota::of(sender) else { return Ok(()) };
+        let scope = Scope::ByContent(Arc::clone(&sender.rights));
+        let mut bytes = 0;
+        for (at, names) in named {
+            let needed = self.needed_copies(sender, at.clone(), names.clone(), Naming::Later).await?;
+            let Some((holder, names)) = needed else { continue };
+            for name in names {
+                if holder.row(name).await?.is_none() && self.find_source(&scope, name).await?.is_some() {
+                    bytes += uploaded::weight(name.size());
+                }
+            }
+        }
+        if bytes == 0 { Ok(()) } else { quota.check(quota.used_now(&self.node).await?, bytes) }
+    }
+
+    /// The files among `names` that a document lacks. `None` if nothing is to be copied.
+    async fn needed_copies<'a>(
+        &'a self,
+        sender: &'a Principal,
+        at: Address,
+        names: Vec<Attachment>,
+        naming: Naming,
+    ) -> Answer<Option<(Holder<'a>, BTreeSet<Attachment>)>> {
+        let shard = self.node.shard_of(&at.collection, &at.key);
+        let catalog = shard.state.catalog();
+        if catalog.format < Format::CUSTODY {
+            return Ok(None);
+        }
+        let names = BTreeSet::from_iter(names);
+        // Most writes name only files that their document has, and they need no read barrier.
+        if let Some(collection) = catalog.collection(&at.collection).filter(|_| naming == Naming::Later)
+            && lacking(shard, (collection.id, at.key.clone()), names.clone(), naming).await?.is_empty()
+        {
+            return Ok(None);
+        }
+        let holder = self.holder(FileUser::Client(sender), at, None).await?;
+        if shard.state.catalog().file_store().is_none() {
+            return Ok(None);
+        }
+        holder.check_delivery(naming, &Vec::from_iter(names.iter().copied())).await?;
+        let names = lacking(shard, holder.id.clone(), names, naming).await?;
+        Ok(Some((holder, names)))
     }
 
     pub(super) fn copy_requested_files(&self, shard: &Arc<Shard>) -> BoxFuture<'static, ()> {
@@ -142,14 +177,19 @@ impl AttachmentService {
                 shard,
                 id: request.document.clone(),
                 as_of: NEWEST,
-                quota: Quota::of_writer(&request.requester.writer, &request.requester.rights),
+                quota: Quota::of_writer(&self.node, &request.requester.writer)?,
             };
             let has_file = match holder.row(request.name).await? {
                 Some(row) => row.is_complete() && unproven_of(shard, &row).await?.is_empty(),
                 None => false,
             };
-            if !has_file && !holder.copy_from_source(&request.requester, request.name).await? {
-                return Ok(());
+            if !has_file {
+                match holder.copy_from_source(&request.requester, request.name).await {
+                    Ok(true) => {}
+                    // A full quota concerns only its user, so the request waits and the job does not fail.
+                    Err(problem) if Reason::of(&problem) != Some(Reason::OverQuota) => return Err(problem),
+                    Ok(false) | Err(_) => return Ok(()),
+                }
             }
         }
         self.node.log(shard, RepeatableEffect::NoteFiles(FileNote::EndRequest(Box::new(request)))).await

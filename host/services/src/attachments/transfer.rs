@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use skerry_api::access::{Needed, Principal, Proof, authorize};
-use skerry_api::attachments::routes::FileService;
+use skerry_api::attachments::routes::{FileService, NamedFiles};
 use skerry_api::attachments::{
     Answer, FileCall, FileId, FileReply, FileRequest, Naming, Parts, not_named, not_offered, unavailable,
 };
@@ -17,7 +17,6 @@ use skerry_model::{Scn, VersionId};
 
 use super::limits::{BEGUN_PARTS_MAX, ROW_CHANGES_MAX};
 use super::naming::{has_key, is_withheld, may_name, unproven_of};
-use super::quota::check_row;
 use super::{AttachmentService, read_rows};
 use crate::access::quota::Quota;
 use crate::archive::files::{FileFolder, LocatedFile, PartCheck, UploadAt};
@@ -99,15 +98,18 @@ impl FileService for AttachmentService {
         })
     }
 
-    fn check_quota<'a>(&'a self, sender: &'a Principal, bytes: u64) -> BoxFuture<'a, Answer<()>> {
-        Box::pin(async move {
-            let Some(quota) = Quota::of(sender) else { return Ok(()) };
-            quota.check(quota.used_now(&self.node).await?, bytes)
-        })
+    fn check_copies<'a>(&'a self, sender: &'a Principal, named: &'a [NamedFiles]) -> BoxFuture<'a, Answer<()>> {
+        Box::pin(self.check_room_for_copies(sender, named))
     }
 
-    fn attach<'a>(&'a self, sender: &'a Principal, at: Address, parts: Parts<'a>) -> BoxFuture<'a, Answer<Attachment>> {
-        Box::pin(self.upload_whole(sender, at, parts))
+    fn attach<'a>(
+        &'a self,
+        sender: &'a Principal,
+        at: Address,
+        parts: Parts<'a>,
+        bytes_min: u64,
+    ) -> BoxFuture<'a, Answer<Attachment>> {
+        Box::pin(self.upload_whole(sender, at, parts, bytes_min))
     }
 }
 
@@ -140,7 +142,8 @@ impl AttachmentService {
                         FileUser::Core => None,
                     };
                     let supply = Supply::List(signature.as_ref().map(Signature::name));
-                    Ok(FileReply::Missing(holder.offer(&objects, &new, supply).await?.1))
+                    let offered = holder.offer(&objects, &new, supply).await.map(|(_, missing)| missing);
+                    holder.unless_removed(offered, naming, name).await.map(FileReply::Missing)
                 }
                 FileRequest::Write(part, bytes) => holder.write(name, part, &bytes).await.map(|()| FileReply::Written),
             }
@@ -442,11 +445,8 @@ impl Holder<'_> {
             proven.add_supplier(sender.signature().name());
             return self.service.change(self.shard, FileChange::Put(proven)).await.map(drop);
         }
-        if let Some(quota) = self.quota.as_ref().filter(|_| !row.is_complete()) {
-            check_row(quota, quota.used(&self.service.node).await?, &row)?;
-        }
         let objects = self.service.store().await?;
-        self.put(&objects, row.upload, part, bytes).await?;
+        self.put_unless_stored(&objects, &row, part, bytes).await?;
         // An erasure may have deleted the other objects meanwhile.
         if self.row(name).await?.filter(is_open).is_none_or(|now| now.upload != row.upload) {
             self.discard(&objects, row.upload).await;

@@ -22,6 +22,7 @@ use skerry_model::compat::reason::Reason;
 use skerry_model::engine::Write;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{Address, Conditions, ETag};
+use skerry_pool::Tenant;
 
 use super::bodies::Attached;
 use super::upload::Upload;
@@ -53,14 +54,24 @@ const DOWNLOAD: [(HeaderName, &str); 5] = [
 pub trait FileService: Send + Sync + 'static {
     fn call<'a>(&'a self, sender: &'a Principal, call: FileCall) -> BoxFuture<'a, Answer<FileReply>>;
 
-    /// Refuses a file of this size before it is sent, if the sender's quota has no room for it.
-    fn check_quota<'a>(&'a self, _sender: &'a Principal, _bytes: u64) -> BoxFuture<'a, Answer<()>> {
+    /// Refuses writes that name these files, if the sender's quota has no room for all copies that they need.
+    fn check_copies<'a>(&'a self, _sender: &'a Principal, _named: &'a [NamedFiles]) -> BoxFuture<'a, Answer<()>> {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    /// Stores a file that the document is about to name.
-    fn attach<'a>(&'a self, sender: &'a Principal, at: Address, parts: Parts<'a>) -> BoxFuture<'a, Answer<Attachment>>;
+    /// Stores a file that the document is about to name. The client has announced `bytes_min`. Callers wait for the result, so
+    /// that a failed upload is cleaned up.
+    fn attach<'a>(
+        &'a self,
+        sender: &'a Principal,
+        at: Address,
+        parts: Parts<'a>,
+        bytes_min: u64,
+    ) -> BoxFuture<'a, Answer<Attachment>>;
 }
+
+/// A document, and the files that a write to it names.
+pub type NamedFiles = (Address, Vec<Attachment>);
 
 type Service = Arc<dyn FileService>;
 
@@ -69,19 +80,31 @@ type Service = Arc<dyn FileService>;
 pub(crate) struct MaybeFiles(pub(crate) Option<Service>);
 
 impl MaybeFiles {
-    /// Requests copies of the files whose names a write copies from other documents.
-    pub(crate) async fn request_copies(&self, sender: Option<&Principal>, at: &Address, write: &Write) -> Answer<()> {
+    /// Requests copies of the files whose names these writes copy from other documents. The writes succeed or fail together.
+    pub(crate) async fn request_copies(&self, sender: Option<&Principal>, writes: &[(&Address, &Write)]) -> Answer<()> {
         let Some((files, sender)) = self.0.as_ref().zip(sender) else { return Ok(()) };
-        let names = Attachment::named_in_write(write);
-        if names.is_empty() {
-            return Ok(());
+        let named = writes.iter().map(|(at, write)| (*at, Attachment::named_in_write(write)));
+        let named = Vec::from_iter(named.filter(|(_, names)| !names.is_empty()).map(|(at, names)| (at.clone(), names)));
+        if named.iter().map(|(_, names)| names.len()).sum::<usize>() > 1 {
+            files.check_copies(sender, &named).await.or_else(for_writer)?;
         }
-        match files.call(sender, FileCall::Copy { at: at.clone(), names, naming: Naming::Later }).await {
-            Err(problem) if problem.kind == ProblemKind::Unavailable => Err(unavailable(problem.detail)),
-            Err(problem) if Reason::of(&problem) == Some(Reason::OverQuota) => Err(problem),
-            // The write reports a missing right or collection in its own words.
-            Ok(_) | Err(_) => Ok(()),
+        for (at, names) in named {
+            files
+                .call(sender, FileCall::Copy { at, names, naming: Naming::Later })
+                .await
+                .map(drop)
+                .or_else(for_writer)?;
         }
+        Ok(())
+    }
+}
+
+/// Keeps the problems of a copy that stop its write. The write reports a missing right or collection in its own words.
+fn for_writer(problem: Problem) -> Answer<()> {
+    match problem.kind {
+        ProblemKind::Unavailable => Err(unavailable(problem.detail)),
+        _ if Reason::of(&problem) == Some(Reason::OverQuota) => Err(problem),
+        _ => Ok(()),
     }
 }
 
@@ -146,9 +169,12 @@ async fn attach(
             Problem::new(ProblemKind::UnsupportedMediaType, "send the file itself as the body, not a form").into()
         );
     }
-    check_size(body.size_hint().lower())?;
-    service.check_quota(&sender, body.size_hint().lower()).await?;
-    let name = service.attach(&sender, at, Upload::parts(body)).await?;
+    let bytes_min = body.size_hint().lower();
+    check_size(bytes_min)?;
+    // The task goes on if the client leaves.
+    let storing = async move { service.attach(&sender, at, Upload::parts(body), bytes_min).await };
+    let name =
+        tokio::spawn(Tenant::carry(storing)).await.map_err(|_| unavailable("the upload has failed: try again"))??;
     Ok((StatusCode::CREATED, Json(Attached { attachment: name.into() })))
 }
 

@@ -109,9 +109,19 @@ async fn write_checked<D: Documents>(
     served: &Served<D>,
     sender: &Principal,
     collection: CollectionName,
-    checked: Vec<CheckedWrite>,
+    mut checked: Vec<CheckedWrite>,
     wait: Option<Wait>,
 ) -> Result<Vec<Result<Written, Problem>>, Problem> {
+    for write in &mut checked {
+        let Ok((key, request)) = &*write else { continue };
+        let at = Address { collection: collection.clone(), key: key.clone() };
+        if let Err(problem) = served.files.request_copies(Some(sender), &[(&at, &request.write)]).await {
+            if problem.kind == ProblemKind::Unavailable {
+                return Err(problem);
+            }
+            *write = Err(problem);
+        }
+    }
     let mut writes = Vec::with_capacity(checked.len());
     let checks: Vec<_> = checked.into_iter().map(|write| write.map(|write| writes.push(write))).collect();
     let awaited: Vec<_> = match wait {
@@ -119,10 +129,6 @@ async fn write_checked<D: Documents>(
         None => Vec::new(),
     };
     let waiter = served.clusters.prepare(wait, &awaited).await?;
-    for (key, request) in &writes {
-        let at = Address { collection: collection.clone(), key: key.clone() };
-        served.files.request_copies(Some(sender), &at, &request.write).await?;
-    }
     let mut results = match served.transactions.waiting_edge(wait)? {
         Some(edge) => {
             let writes = awaited.into_iter().zip(writes).map(|(at, (_, request))| (at, request)).collect();

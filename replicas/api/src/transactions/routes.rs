@@ -92,13 +92,12 @@ async fn run(
     let convert = |value| Transaction::try_from(TransactionBody::from_value(value)?);
     let Parsed { value: transaction, memory: _until_answered } = body.converted(&[media::JSON], convert).await?;
     check_rights(&sender, &transaction, transactions.at_core().is_ok())?;
-    let writes = transaction.actions().iter().filter(|(_, action)| matches!(action, Action::Write(_)));
-    let waiter = clusters.prepare(wait, writes.map(|(at, _)| at).collect::<Vec<_>>()).await?;
-    for (at, action) in transaction.actions() {
-        if let Action::Write(request) = action {
-            files.request_copies(Some(&sender), at, &request.write).await?;
-        }
-    }
+    let writes = Vec::from_iter(transaction.actions().iter().filter_map(|(at, action)| {
+        let Action::Write(request) = action else { return None };
+        Some((at, &request.write))
+    }));
+    let waiter = clusters.prepare(wait, Vec::from_iter(writes.iter().map(|(at, _)| *at))).await?;
+    files.request_copies(Some(&sender), &writes).await?;
     let Marked { result, is_repeated } = transactions.run(&sender, transaction, key, wait).await?;
     let response = async {
         let (done, is_complete) = result?;

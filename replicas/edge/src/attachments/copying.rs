@@ -68,7 +68,13 @@ impl Files {
             None => Ok(()),
         };
         let left = for_core.len() as u64;
-        self.index.send_if_modified(|index| std::mem::replace(&mut index.unsent_copy_requests, left) != left);
+        let error = result.as_ref().err().map(|problem| problem.detail.clone());
+        self.index.send_if_modified(|index| {
+            let has_changed = index.unsent_copy_requests != left || index.copy_error != error;
+            index.unsent_copy_requests = left;
+            index.copy_error = error;
+            has_changed
+        });
         result
     }
 

@@ -132,6 +132,8 @@ pub(super) struct Index {
     pub(super) files: BTreeMap<FileId, Entry>,
     pub(super) jobs: BTreeMap<FileId, Job>,
     pub(super) unsent_copy_requests: u64,
+    /// Why the core has not taken one of them.
+    pub(super) copy_error: Option<String>,
 }
 
 impl Index {
@@ -154,7 +156,7 @@ impl Index {
         }
         status.unsent += self.unsent_copy_requests;
         status.missing = self.jobs.values().filter(|job| job.direction == Direction::Down).count() as u64;
-        status.error = self.jobs.values().find_map(|job| job.error.clone());
+        status.error = self.jobs.values().find_map(|job| job.error.clone()).or_else(|| self.copy_error.clone());
         status
     }
 

@@ -48,7 +48,13 @@ impl FileService for Served {
         })
     }
 
-    fn attach<'a>(&'a self, sender: &'a Principal, at: Address, parts: Parts<'a>) -> BoxFuture<'a, Answer<Attachment>> {
+    fn attach<'a>(
+        &'a self,
+        sender: &'a Principal,
+        at: Address,
+        parts: Parts<'a>,
+        _: u64,
+    ) -> BoxFuture<'a, Answer<Attachment>> {
         Box::pin(async move {
             authorize(sender.clone(), Needed::Right(Right::to_write(at.collection.clone(), &at.key)))?;
             self.0.attach_parts(at, parts).await

@@ -22,6 +22,7 @@ use super::{AccessService, row};
 use crate::access::limits::{ISSUER_TEXT_BYTES_MAX, ISSUERS_MAX, KEYS_FETCH_PAUSE, KEYS_REFRESH, KEYS_RETRY};
 use crate::consensus::network::message::{Lane, Request, Response};
 use crate::messages::access::IssuerChange;
+use crate::node::Node;
 use crate::node::limits::PROPOSAL_TIMEOUT;
 use crate::node::propose::Proposed;
 use crate::node::refused::Refused;
@@ -55,11 +56,7 @@ impl AccessService {
     /// A problem if this node cannot reach the cluster.
     pub async fn issuers(&self) -> Result<Issuers, Problem> {
         self.0.node.read_index(self.0.node.catalog_shard()).await?;
-        self.stored_issuers()
-    }
-
-    fn stored_issuers(&self) -> Result<Issuers, Problem> {
-        Ok(row(self.0.node.catalog_shard(), &issuers::key(), |row| issuers::decode(Some(row)))?.unwrap_or_default())
+        stored_issuers(&self.0.node)
     }
 
     fn cached_issuers(&self) -> Result<Arc<Issuers>, Problem> {
@@ -68,7 +65,7 @@ impl AccessService {
         if let Some((_, issuers)) = cached.filter(|(read_at, _)| *read_at == changes) {
             return Ok(issuers);
         }
-        let issuers = Arc::new(self.stored_issuers()?);
+        let issuers = Arc::new(stored_issuers(&self.0.node)?);
         *self.0.issuers.cached.lock() = Some((changes, Arc::clone(&issuers)));
         Ok(issuers)
     }
@@ -142,7 +139,7 @@ impl AccessService {
         let shard = self.0.node.catalog_shard();
         let _turn = self.0.turn.acquire().await.expect("the semaphore is never closed");
         let index = self.0.node.local_read_index(shard).await?;
-        let before = self.stored_issuers()?;
+        let before = stored_issuers(&self.0.node)?;
         let mut after = before.clone();
         edit(&mut after)?;
         if after == before {
@@ -185,7 +182,7 @@ impl AccessService {
     }
 
     async fn refresh(&self, name: &TokenName) -> Result<(), Refused> {
-        let Some(before) = self.stored_issuers()?.by_name.remove(name) else { return Ok(()) };
+        let Some(before) = stored_issuers(&self.0.node)?.by_name.remove(name) else { return Ok(()) };
         let (error, keys) = match fetch::keys(&before.settings).await {
             Ok(keys) => (keys.is_empty().then(|| NO_KEYS.to_owned()), keys),
             Err(error) => {
@@ -202,6 +199,11 @@ impl AccessService {
         });
         logging.await.map(drop)
     }
+}
+
+/// The issuers, as far as this node has applied its log.
+pub(super) fn stored_issuers(node: &Node) -> Result<Issuers, Problem> {
+    Ok(row(node.catalog_shard(), &issuers::key(), |row| issuers::decode(Some(row)))?.unwrap_or_default())
 }
 
 fn check_settings(IssuerSettings { issuer, jwks, audience, may }: &IssuerSettings) -> Result<(), String> {

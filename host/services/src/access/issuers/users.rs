@@ -11,7 +11,7 @@ use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{Secret, TokenName};
 
 use super::claims::{self, shown};
-use super::keys;
+use super::{keys, stored_issuers};
 use crate::access::blocks::is_blocked;
 use crate::access::edges::edge_of;
 use crate::access::limits::KEYS_ASK_PAUSE;
@@ -84,7 +84,7 @@ impl AccessService {
             if !self.names_edge(text)? {
                 // It may have just been added at another node.
                 self.catch_up().await?;
-                all = self.stored_issuers()?.into();
+                all = stored_issuers(&self.0.node)?.into();
             }
             // Other libraries may write `iss` into the JWT of an edge.
             if issuer_of(&jwt, &all).is_err() && self.names_edge(text)? {

@@ -287,6 +287,20 @@ impl FileFolder {
 
     /// For each part, the suffix of a sound object. The one that the row names comes first.
     pub(crate) async fn present(&self, file: &LocatedFile, check: PartCheck) -> Answer<Vec<Option<u32>>> {
+        let candidates = self.candidates(file).await?;
+        let sound =
+            candidates.into_iter().enumerate().map(|(part, suffixes)| self.first_sound(file, part, suffixes, check));
+        stream::iter(Vec::from_iter(sound)).buffered(COPIED_PARTS_MAX).try_collect().await
+    }
+
+    /// Whether an object has the bytes of this part.
+    pub(crate) async fn has_part(&self, file: &LocatedFile, part: usize) -> Answer<bool> {
+        let suffixes = self.candidates(file).await?.into_iter().nth(part).unwrap_or_default();
+        Ok(self.first_sound(file, part, suffixes, PartCheck::Hash).await?.is_some())
+    }
+
+    /// For each part, the suffixes of the objects that have its size.
+    async fn candidates(&self, file: &LocatedFile) -> Answer<Vec<Vec<u32>>> {
         let mut candidates = vec![Vec::new(); file.row.name.parts().len()];
         for object in self.list_upload(self.locate(file)).await? {
             let numbers = object.name.rsplit('/').next().and_then(|name| name.split_once('-'));
@@ -297,10 +311,7 @@ impl FileFolder {
                 suffixes.insert(if file.row.objects.get(part) == Some(&suffix) { 0 } else { suffixes.len() }, suffix);
             }
         }
-        self.check().await?;
-        let sound =
-            candidates.into_iter().enumerate().map(|(part, suffixes)| self.first_sound(file, part, suffixes, check));
-        stream::iter(Vec::from_iter(sound)).buffered(COPIED_PARTS_MAX).try_collect().await
+        self.check().await.map(|()| candidates)
     }
 
     async fn first_sound(

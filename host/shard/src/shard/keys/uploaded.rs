@@ -8,6 +8,15 @@ use super::attachment::StoredFile;
 use crate::shard::compat::unproven::WriterHash;
 use crate::shard::read::Error;
 
+/// Each file costs a row and an object, even an empty one.
+const FILE_BYTES_MIN: u64 = 4 << 10;
+
+/// How much a file of this size counts.
+#[must_use]
+pub fn weight(size: u64) -> u64 {
+    size.max(FILE_BYTES_MIN)
+}
+
 fn key(uploader: WriterHash) -> Bytes {
     [&[RowKind::UploadedBytes as u8][..], uploader.0.as_bytes()].concat().into()
 }
@@ -23,7 +32,7 @@ pub(super) fn update(
     before: Option<&StoredFile>,
     after: Option<&StoredFile>,
 ) -> Result<(), Error> {
-    let [before, after] = [before, after].map(|file| Some((file?.uploader?, file?.name.size())));
+    let [before, after] = [before, after].map(|file| Some((file?.uploader?, weight(file?.name.size()))));
     if before == after {
         return Ok(());
     }

@@ -20,7 +20,7 @@ impl Cities {
         let attached = self.world.call(0, A_WHILE, |services| async move {
             services
                 .attachments()
-                .attach(&Principal::local_operator(), document, parts_of(stream::iter([Ok(PHOTO)])))
+                .attach(&Principal::local_operator(), document, parts_of(stream::iter([Ok(PHOTO)])), 0)
                 .await
         });
         let name = attached?.ok_or("the upload got no answer")?.map_err(|problem| problem.to_string())?;

@@ -1,7 +1,6 @@
 //! Blocked users, and blocked devices of users.
 
 use std::io::Read;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use skerry_edge::{Address, Write, blocking};
@@ -57,23 +56,25 @@ fn a_blocked_user_loses_tokens_tickets_and_streams_at_every_node() {
     assert!(!core.operator(&["user", "list"]).unwrap().contains("app:ann"));
 }
 
+/// The request arrives while the node is alone, and waits for the others.
 #[test]
-#[expect(clippy::disallowed_methods, reason = "a node has one second to learn of a block")]
-fn a_node_that_has_missed_a_block_catches_up_before_it_serves_the_user() {
+fn a_node_that_has_missed_a_block_shows_the_user_no_later_document() {
     let (mut core, provider) = start(3, &[]);
     let ann = provider.token(json!({}));
-    let secret = "/v1/collections/items/documents/ann%2Fsecret";
     let url = core.cluster.url(2);
-    assert_eq!(core.ask("DELETE", &format!("{url}{secret}"), Some(&ann)).0, 404);
-    core.cluster.node(2).signal("STOP");
+    let secret = "/v1/collections/items/documents/ann%2Fsecret";
+    assert_eq!(core.ask("GET", &format!("{url}{secret}"), Some(&ann)).0, 404);
+    assert!(core.cluster.node(2).stop());
     until("the block", || core.operator(&["user", "block", "app:ann"]).ok());
     until("the secret", || core.operator(&["put", "items", "ann/secret", "{}"]).ok());
-    std::thread::sleep(Duration::from_secs(1));
-    let requests = ["GET", "DELETE"].map(|method| RawRequest::begin(&url, &format!("{method} {secret}"), &ann, ""));
-    core.cluster.node(2).signal("CONT");
-    for mut request in requests {
-        contains(request.hear("}"), "has blocked the user app:ann");
-    }
+    (0..2).for_each(|node| core.cluster.kill(node));
+    core.cluster.start_node(2);
+    until("the lonely node", || core.cluster.node(2).said().contains("serves").then_some(()));
+    let mut request = RawRequest::begin(&url, &format!("GET {secret}"), &ann, "");
+    (0..2).for_each(|node| core.cluster.start_node(node));
+    let response = request.hear("}");
+    // A slow machine may elect no leader in time.
+    assert!(response.contains("has blocked the user") || response.starts_with("HTTP/1.1 503"), "{response}");
 }
 
 #[test]

@@ -109,6 +109,13 @@ impl LiveQuery {
     }
 }
 
+/// The claim would free its memory by itself, but a released type keeps its traits.
+impl Drop for LiveQuery {
+    fn drop(&mut self) {
+        self.memory.shrink_to(0);
+    }
+}
+
 fn no_memory(usage: &Usage) -> Problem {
     let max = Share::Answers.bytes();
     usage.result_bytes.refusal(format!(

@@ -1,5 +1,5 @@
 //! Keeps the bytes of slow clients on the disk, so that they occupy no memory. A body that is not sent or read within
-//! [`SLOW_CLIENT_AFTER`](crate::limits::SLOW_CLIENT_AFTER) moves to a [`Spool`], of which at most one block stays in memory.
+//! `SLOW_CLIENT_AFTER` moves to a [`Spool`], of which at most one block stays in memory.
 //!
 //! All spools of a process are blocks of one file, because each open file costs the server a connection. The file has no name, so
 //! it ends with the process. It is emptied whenever no spool uses it. Without that file, or without room in it, bodies stay in memory.

@@ -53,6 +53,10 @@ mod pouchdb;
 #[cfg(test)]
 mod processor;
 #[cfg(test)]
+#[path = "../deploy/issuers/provider.rs"]
+#[allow(dead_code, reason = "the identity provider of the tests for issuers")]
+mod provider;
+#[cfg(test)]
 mod removals;
 #[cfg(test)]
 mod restore;
@@ -64,6 +68,8 @@ mod search;
 mod speed;
 #[cfg(test)]
 mod sync;
+#[cfg(test)]
+mod tenants;
 #[cfg(test)]
 mod tills;
 #[cfg(test)]

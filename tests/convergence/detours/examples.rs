@@ -130,6 +130,37 @@ fn an_item_that_is_removed_and_added_again_stays_one_item() {
 }
 
 #[test]
+fn an_item_that_a_later_save_has_brought_is_not_added_again() {
+    for item in [json!("valve"), json!({ "cash": 2000 })] {
+        let tab = |items: Value| json!({ "tabs": [{ "id": 1, "items": items }, { "id": 2, "items": [] }] });
+        let again = tab(json!(["pipe", item, "seal"]));
+        let example = example(tab(json!(["pipe"])), [again], [tab(json!(["pipe", item]))]);
+        example.is_direct_by(&[Route::Epoch]);
+        example.waits_by(&[Route::Retry, Route::Apply]);
+        Example { policy: STOCK, ..example }.waits_by(&[Route::Retry, Route::Apply]);
+    }
+}
+
+#[test]
+fn an_equal_item_in_the_base_or_in_another_list_holds_nothing_back() {
+    let tabs = |one: Value, two: Value| json!({ "tabs": [{ "id": 1, "items": one }, { "id": 2, "items": two }] });
+    let shared = tabs(json!(["beer"]), json!([]));
+    let own = tabs(json!(["beer", "beer"]), json!([]));
+    example(shared, [tabs(json!(["tea", "beer"]), json!(["beer"]))], [own]).is_direct_by(&DETOURS);
+    let counted = json!({ "parts": [{ "id": 1, "count": 2 }] });
+    example(json!({ "parts": [{ "id": 1, "count": 1 }] }), [counted.clone()], [counted]).is_direct_by(&DETOURS);
+}
+
+#[test]
+fn words_that_a_later_save_has_brought_are_not_typed_again() {
+    let shared = json!({ "report": "Fix the pump\n" });
+    let typed = json!({ "splice": [{ "path": "/report", "at": 8, "insert": "old " }] });
+    let saved = |report: &str| example(shared.clone(), [json!({ "report": report })], [typed.clone()]);
+    saved("Fix the old pump today\n").waits_by(&[Route::Retry, Route::Apply]);
+    saved("Fix the pump\nIt is old\n").is_direct_by(&DETOURS);
+}
+
+#[test]
 fn an_edit_of_a_record_that_has_lost_does_not_reach_the_winner() {
     let mut play = Play::new(Setup::of("lww"));
     play.edge.write(&at(), Write::Patch(json!({ "booking": { "by": "bob" } }))).unwrap();

@@ -124,7 +124,7 @@ use self::choose::Detail;
 #[doc(hidden)]
 pub use self::files::OwnChanges;
 use self::graph::GraphCache;
-pub(crate) use self::items::{UNIQUE_IDS, new_indices};
+pub(crate) use self::items::{UNIQUE_IDS, new_indices, token};
 pub use self::late::is_other_copy;
 use self::limits::{CORRECTION_BYTES, HISTORY_OPERATIONS_MAX, INFLATION_MAX, MEASURE_EVERY_BYTES};
 use self::marks::ChangeMark;

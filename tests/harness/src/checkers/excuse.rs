@@ -58,6 +58,7 @@ excuses! {
     PutCreatesWholeDocument: Manual("develop/refused-work.md", "A PUT that creates its document writes all its fields"),
     SpliceLostItsBase: Manual("develop/refused-work.md", "After a restore or a move, an edge has no base of the splices that it sends again."),
     BlindSaveNeedsChoice: Manual("develop/refused-work.md", "If the save has other values than the document, choose its fields."),
+    ItemHasArrived: Manual("develop/refused-work.md", "They may have come with a later save of the same form"),
     WorkNamesHiddenFile: Manual("develop/attachments.md", "Otherwise the office cannot apply that work either."),
     WorkNamesUnsentFile: Manual("develop/attachments.md", "The office can apply your refused work only after that upload"),
     RetriedAfterLoss: Manual("develop/refused-work.md", "The core may have it, or get it back, so it could count twice."),

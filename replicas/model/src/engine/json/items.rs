@@ -115,7 +115,7 @@ fn likeness(old: &Value, new: &Value) -> usize {
 }
 
 /// Canonical JSON, which is quick to compare.
-fn token(item: &impl serde::Serialize) -> String {
+pub(crate) fn token(item: &impl serde::Serialize) -> String {
     serde_json_canonicalizer::to_string(item).expect("JSON values always have a canonical form")
 }
 

@@ -8,8 +8,8 @@ use serde_json::Value;
 use super::temporary::lost;
 use super::{Fields, LateWrite, Mode};
 use crate::document;
-use crate::engine::json::{UNIQUE_IDS, lookup, new_indices, same};
-use crate::engine::{Error, MergeDocument, Write};
+use crate::engine::json::{UNIQUE_IDS, lookup, new_indices, same, token};
+use crate::engine::{Engine, Error, MergeDocument, Write};
 use crate::policy::{Chooser, Conflict};
 
 /// The document after a PUT or patch alone.
@@ -127,6 +127,45 @@ pub(super) fn check_ids(late: &LateWrite<'_>, present: &Fields, merged: &Fields,
         }
     }
     Ok(())
+}
+
+/// Checks that a merge has added no item beside an equal one that the list has got since the base. While a write waited for a person,
+/// its form may have been saved again, or its item may have been entered by hand.
+pub(super) fn check_equal_items(late: &LateWrite<'_>, present: &Fields, merged: &Fields) -> Result<(), String> {
+    fn gained(before: Option<&Value>, after: Option<&Value>) -> BTreeSet<String> {
+        let mut counts = BTreeMap::<_, isize>::new();
+        for (list, step) in [(before, -1), (after, 1)] {
+            let items = list.and_then(Value::as_array).into_iter().flatten();
+            items.for_each(|item| *counts.entry(token(item)).or_default() += step);
+        }
+        counts.into_iter().filter(|(_, count)| *count > 0).map(|(item, _)| item).collect()
+    }
+    let has_item: Judge = |seen, written, present| {
+        seen.is_array() && !gained(Some(seen), written).is_disjoint(&gained(Some(seen), present))
+    };
+    let has_more: Judge = |seen, written, merged| !gained(Some(seen), written).is_disjoint(&gained(written, merged));
+    let suspects = changed_paths(late, present, has_item);
+    if suspects.is_empty() {
+        return Ok(());
+    }
+    let doubled = BTreeSet::from_iter(changed_paths(late, merged, has_more));
+    match suspects.into_iter().find(|path| doubled.contains(path)) {
+        Some(path) => Err(format!("{path} has got an equal item since, which may be the same one")),
+        None => Ok(()),
+    }
+}
+
+/// Whether the `present` texts already have all edits of a splice, which has left the document `typed`. They can get them like an
+/// [equal item](check_equal_items).
+pub(super) fn has_same_text(
+    late: &LateWrite<'_>,
+    typed: Fields,
+    present: &Fields,
+    engine: &dyn Engine,
+) -> Result<bool, Error> {
+    // Unlike a splice, a PUT counts equal insertions at one place once.
+    let saved = LateWrite { write: &Write::Put(typed), ..*late }.forced_on(present, engine)?;
+    Ok(super::decided(&saved)?.as_ref() == Some(present))
 }
 
 /// How many items have an id.

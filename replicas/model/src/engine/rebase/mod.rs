@@ -130,6 +130,10 @@ pub fn rebase(late: &LateWrite<'_>, present: &Present<'_>, mode: Mode) -> Result
                 (None, _) if mode == Mode::Apply => return Err(cannot_apply("it edits a text that was removed since")),
                 // A resolver would merge whole texts, and so bring back words that only the base has.
                 (Some(merged), Some(content)) if !merges_documents || mode != Mode::Automatic => {
+                    let is_chosen_edit = mode != Mode::Automatic && merged != *content;
+                    if is_chosen_edit && doubts::has_same_text(&late, typed, content, present.engine)? {
+                        return Err(mode.refusal("the text has got the same words at the same place since"));
+                    }
                     return Ok(splices_between(content, &merged, present.text).map(|it| Write::Operation(it).into()));
                 }
                 (Some(merged), None) if let Some(deleted) = present.deleted => {
@@ -200,6 +204,9 @@ impl Merged {
     fn written(mut self, late: &LateWrite<'_>, present: &Present<'_>, mode: Mode) -> Result<Option<Rebased>, Error> {
         if let Some((merged, content)) = self.content.as_ref().zip(present.content) {
             doubts::check_ids(late, content, merged, mode).map_err(|reason| mode.refusal(&reason))?;
+            if mode != Mode::Automatic {
+                doubts::check_equal_items(late, content, merged).map_err(|reason| mode.refusal(&reason))?;
+            }
             self.late.returned = others::returned(late, present, merged)?;
         }
         let merges_documents = matches!(present.chooser, Chooser::Document(..));

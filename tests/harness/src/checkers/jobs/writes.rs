@@ -134,6 +134,11 @@ impl JobLedger {
         marks.iter().any(|mark| self.writes[*mark as usize].is_blind)
     }
 
+    /// Whether a version at a core has had one of these writes.
+    pub(crate) fn has_any_arrived(&self, marks: &[Mark]) -> bool {
+        marks.iter().any(|mark| self.writes[*mark as usize].has_arrived)
+    }
+
     /// Notes that a form with the writes `seen` is saved after its job has left the device. If the device has created that job, and no core
     /// has accepted it, the save is a further creation. It competes with all values of the job at the core.
     pub(crate) fn note_stale_save(&mut self, mark: Mark, seen: &[Mark]) {

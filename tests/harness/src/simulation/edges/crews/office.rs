@@ -387,6 +387,8 @@ impl Desk {
             (write.base.is_none() && is_sent_again).then_some(Excuse::SpliceLostItsBase)
         } else if says("the resolver cannot decide") || says("the resolver leaves a decision") {
             self.company.has(Feature::Questions).then_some(Excuse::ResolverRefusesWork)
+        } else if says("has got an equal item") || says("has got the same words") {
+            ledger.has_any_arrived(marks).then_some(Excuse::ItemHasArrived)
         } else if says("it names a removed file") {
             ledger.has_hidden_name(job, marks, books.now_ms).then_some(Excuse::WorkNamesHiddenFile)
         } else if says("has not uploaded to this cluster yet") {

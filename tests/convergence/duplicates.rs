@@ -6,6 +6,7 @@
 //! | `share POLICY` | begins anew with an empty collection |
 //! | `patch`, `operate`, `delete` `WHO [JSON]` | a write at the shop or in a city |
 //! | `sync`, `move CITY` | the shop syncs, or moves without sending anything yet |
+//! | `unsent` | prints whether the shop has changes to send |
 //! | `link FROM TO` | one city merges the document of another |
 //! | `copy FROM TO` | the same, in the first copy of a city that has returned |
 //! | `relink CITY AT` | the second city removes the first one, and links it again |
@@ -105,6 +106,7 @@ impl Cities {
                 self.shop.move_to(self.cores.get(*city).ok_or("no such city")?);
                 (*city).clone_into(&mut self.shop_at);
             }
+            ("unsent", []) => return Ok(format!("the shop has unsent changes: {}", self.shop.has_unsent())),
             ("sync", []) => {
                 self.shop.settle(self.cores.get_mut(&self.shop_at).expect("it has moved there"));
                 let stranded = self.shop.stranded().into_iter().map(|reason| format!("\n  the shop strands: {reason}"));

@@ -291,9 +291,14 @@ impl Edge {
         self.hello(core);
         let is_settled = |_| {
             self.push(core, false, false);
-            !self.pull(core, false, false) && self.replica().ready_shards().is_empty() && !self.push_jointly(core)
+            !self.pull(core, false, false) && !self.has_unsent() && !self.push_jointly(core)
         };
         assert!((0..EXCHANGES_MAX).any(is_settled), "the edge and its core still exchange changes");
+    }
+
+    /// Whether a change waits for its push.
+    pub fn has_unsent(&mut self) -> bool {
+        !self.replica().ready_shards().is_empty()
     }
 
     /// The document as readers see it, and its number of open conflicts.

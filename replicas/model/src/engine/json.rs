@@ -273,7 +273,7 @@ impl Engine for JsonEngine {
         let Changes { chunks, mut deletes, .. } = Changes::decode(delta).ok()?;
         let seen = match deletes.pop() {
             Some(heads) => SeenHeads { heads, deleted: true, corrections: None },
-            None => SeenHeads { heads: vec![chunk::named(chunks.last()?).ok()?.hash], ..SeenHeads::default() },
+            None => SeenHeads { heads: vec![late::last_write(&chunks)?], ..SeenHeads::default() },
         };
         Some(seen.encode())
     }

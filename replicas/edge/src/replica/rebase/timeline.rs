@@ -19,6 +19,7 @@ use skerry_channel::message::{Catalog, Collection, Push, Restored, Welcome};
 use skerry_channel::pull::{Cursor, Position};
 use skerry_channel::reissue;
 use skerry_model::engine::Version;
+use skerry_model::engine::reissue::ChangeName;
 use skerry_model::request::Address;
 use skerry_model::{CollectionId, ShardId};
 
@@ -80,7 +81,9 @@ impl Replica {
     #[doc(hidden)]
     pub fn doubtful_originals(&self, welcome: &Welcome) -> Result<Vec<(ChangeId, Address, Version)>, Error> {
         let originals = |local: &LocalChange<'_>| {
-            Vec::from_iter(reissue::originals(&local.entry.change).into_iter().map(|name| name.version))
+            Vec::from_iter(
+                reissue::originals(&local.entry.change).into_iter().flat_map(ChangeName::versions_to_look_up),
+            )
         };
         let reissued = BTreeSet::from_iter(self.doubtful(welcome, originals)?.into_iter().map(|(_, at, _)| at));
         if reissued.is_empty() {

@@ -95,7 +95,27 @@ pub(super) fn version_of(heads: impl IntoIterator<Item = ChangeHash>) -> Version
     SeenHeads { heads: heads.into_iter().collect(), ..SeenHeads::default() }.encode()
 }
 
+/// The hash by which a later epoch knows the change of an edge. A rebased write can end with a repair, which no lineage records.
+pub(super) fn last_write(chunks: &[Vec<u8>]) -> Option<ChangeHash> {
+    let is_write = |bytes: &&Vec<u8>| {
+        chunk::read(bytes).is_ok_and(|it| ChangeMark::of(it.actor_id(), it.message()) != ChangeMark::Repairs)
+    };
+    let (first, others) = chunks.split_first()?;
+    Some(chunk::named(others.iter().rfind(is_write).unwrap_or(first)).ok()?.hash)
+}
+
 impl ChangeName {
+    /// The versions to look up. A document has the change if it contains one of them. The name of a rebased write also has the repair
+    /// after that write, which a later epoch does not know.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn versions_to_look_up(self) -> Vec<Version> {
+        match (&self.by, SeenHeads::decode(&self.version)) {
+            (NamedWriter::Json { .. }, Ok(seen)) => seen.heads.into_iter().map(|head| version_of([head])).collect(),
+            _ => vec![self.version],
+        }
+    }
+
     /// The name of a write in the json engine. `None` for a delete, which does no harm the second time.
     #[must_use]
     pub fn of_write(delta: &Delta, epoch: Epoch) -> Option<Self> {

@@ -161,6 +161,15 @@ fn words_that_a_later_save_has_brought_are_not_typed_again() {
 }
 
 #[test]
+fn the_removal_of_a_word_that_others_have_extended_does_not_wait() {
+    let splice = |edit: Value| json!({ "splice": [edit] });
+    let extended = splice(json!({ "path": "/report", "at": 12, "insert": "s" }));
+    let removed = splice(json!({ "path": "/report", "at": 8, "remove": 4 }));
+    let example = example(json!({ "report": "Fix the pump today\n" }), [extended], [removed]);
+    example.is_direct_by(&[Route::Retry, Route::Apply]);
+}
+
+#[test]
 fn an_edit_of_a_record_that_has_lost_does_not_reach_the_winner() {
     let mut play = Play::new(Setup::of("lww"));
     play.edge.write(&at(), Write::Patch(json!({ "booking": { "by": "bob" } }))).unwrap();

@@ -164,6 +164,14 @@ pub(crate) fn merged_between_words(
     merged_texts(versions, present, text, super::text::merge_between_words)
 }
 
+/// Whether a text of the second version has a word more often than that of the first.
+pub(crate) fn adds_words(versions: [&Map<String, Value>; 2], text: &[String]) -> bool {
+    text.iter().map(|path| document::steps(path)).any(|steps| {
+        let [old, new] = versions.map(|fields| text_at(fields, &steps).unwrap_or_default());
+        super::text::new_words(old, new).next().is_some()
+    })
+}
+
 fn merged_texts(
     [seen, wanted]: [&Map<String, Value>; 2],
     mut present: Map<String, Value>,

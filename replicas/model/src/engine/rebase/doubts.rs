@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::temporary::lost;
-use super::{Fields, LateWrite, Mode};
+use super::{Fields, LateWrite, Mode, Present};
 use crate::document;
-use crate::engine::json::{UNIQUE_IDS, lookup, new_indices, same, token};
-use crate::engine::{Engine, Error, MergeDocument, Write};
+use crate::engine::json::{UNIQUE_IDS, adds_words, lookup, new_indices, same, token};
+use crate::engine::{Error, MergeDocument, Write};
 use crate::policy::{Chooser, Conflict};
 
 /// The document after a PUT or patch alone.
@@ -155,17 +155,15 @@ pub(super) fn check_equal_items(late: &LateWrite<'_>, present: &Fields, merged: 
     }
 }
 
-/// Whether the `present` texts already have all edits of a splice, which has left the document `typed`. They can get them like an
+/// Whether the `present` texts already have the words of a splice, which has left the document `typed`. They can get them like an
 /// [equal item](check_equal_items).
-pub(super) fn has_same_text(
-    late: &LateWrite<'_>,
-    typed: Fields,
-    present: &Fields,
-    engine: &dyn Engine,
-) -> Result<bool, Error> {
+pub(super) fn has_same_words(late: &LateWrite<'_>, typed: Fields, present: &Present<'_>) -> Result<bool, Error> {
+    let Some(content) = present.content.filter(|_| adds_words([late.seen, &typed], present.text)) else {
+        return Ok(false);
+    };
     // Unlike a splice, a PUT counts equal insertions at one place once.
-    let saved = LateWrite { write: &Write::Put(typed), ..*late }.forced_on(present, engine)?;
-    Ok(super::decided(&saved)?.as_ref() == Some(present))
+    let saved = LateWrite { write: &Write::Put(typed), ..*late }.forced_on(content, present.engine)?;
+    Ok(super::decided(&saved)?.as_ref() == Some(content))
 }
 
 /// How many items have an id.

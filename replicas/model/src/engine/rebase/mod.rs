@@ -130,8 +130,7 @@ pub fn rebase(late: &LateWrite<'_>, present: &Present<'_>, mode: Mode) -> Result
                 (None, _) if mode == Mode::Apply => return Err(cannot_apply("it edits a text that was removed since")),
                 // A resolver would merge whole texts, and so bring back words that only the base has.
                 (Some(merged), Some(content)) if !merges_documents || mode != Mode::Automatic => {
-                    let is_chosen_edit = mode != Mode::Automatic && merged != *content;
-                    if is_chosen_edit && doubts::has_same_text(&late, typed, content, present.engine)? {
+                    if mode != Mode::Automatic && doubts::has_same_words(&late, typed, present)? {
                         return Err(mode.refusal("the text has got the same words at the same place since"));
                     }
                     return Ok(splices_between(content, &merged, present.text).map(|it| Write::Operation(it).into()));

@@ -15,7 +15,7 @@ defaults:
     shell: bash
 
 env:
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
 
 jobs:
   build:
@@ -43,7 +43,7 @@ jobs:
           fi
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       - name: Install the compilers
         run: |
           sudo apt-get update
@@ -171,7 +171,7 @@ jobs:
           name: packages
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       - name: Publish to npm
         env:
           NPM_TOKEN: ${{ secrets.NPM_TOKEN }}

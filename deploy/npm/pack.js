@@ -64,7 +64,7 @@ function packLauncher(folder, version, out) {
     description: "A document database with edges that work offline",
     keywords: ["database", "offline", "local-first", "sync"],
     type: "module",
-    engines: { node: ">=20.19" },
+    engines: { node: ">=26" },
     bin: Object.fromEntries(PROGRAMS.map((name) => [name, `bin/${name}.js`])),
     optionalDependencies: Object.fromEntries(ARCHITECTURES.map((arch) => [`@skerry/linux-${arch}`, version])),
   };

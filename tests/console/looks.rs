@@ -11,7 +11,6 @@ use crate::browser::Browser;
 const FOLDER: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/console");
 const AXE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/console/node_modules/axe-core/axe.min.js");
 
-#[expect(clippy::print_stderr, reason = "the harness has no way to say that a part of a test is left out")]
 pub(crate) fn install_axe() {
     std::fs::create_dir_all(FOLDER).unwrap();
     let mut npm = Command::new("npm");

@@ -111,7 +111,7 @@ async fn keep_session(leader: &impl Leader, number: u8) {
 async fn count_writes(leader: impl Leader) -> usize {
     let (written, leader) = (&std::cell::Cell::new(0), &leader);
     let writers = (0..WRITERS).map(|writer| async move {
-        for number in 0.. {
+        for number in 0..u64::MAX {
             let key = format!("{writer}-{number}").parse().unwrap();
             leader.write(Touched::document(&"items".parse().unwrap(), &key)).await;
             written.set(written.get() + 1);

@@ -378,7 +378,6 @@ impl Edge {
     }
 
     /// Yields the state of the sync at once, and again whenever it has changed. Ends when the edge stops.
-    #[must_use]
     pub fn watch_status(&self) -> BoxStream<'static, SyncStatus> {
         let sync::Activity { delay, missing_plugin, .. } = &*self.exchange.activity;
         let sources = (self.owner.counts(), self.link.subscribe(), delay.subscribe(), missing_plugin.subscribe());
@@ -403,7 +402,6 @@ impl Edge {
     }
 
     /// Yields whenever the collections or their settings may have changed. Ends when the edge stops.
-    #[must_use]
     pub fn watch_catalog(&self) -> BoxStream<'static, ()> {
         let watching = (self.clone(), self.owner.commits(), self.reader.known().catalog);
         let changes = stream::unfold(watching, |(edge, mut commits, last)| async move {

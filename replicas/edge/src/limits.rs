@@ -30,7 +30,8 @@ pub const GROUP_COMMANDS_MAX: usize = 256;
 pub const GROUP_BYTES_TARGET: usize = 8 << 20;
 /// The most merge documents in memory, in bytes, unless the replica gets another limit.
 pub const LIVE_DOCUMENTS_BYTES_MAX: u64 = 8 << 20;
-/// A rough number of live documents, used only to size hash tables.
+/// A rough number of live documents.
+#[deprecated(since = "0.5.0", note = "the cache sizes its tables by itself")]
 pub const LIVE_DOCUMENTS_ESTIMATE: usize = 4_096;
 /// The live documents are dropped when none was written for this long.
 pub const LIVE_DOCUMENTS_UNUSED_MAX: Duration = Duration::from_secs(10);

@@ -199,6 +199,10 @@ impl PemFile {
 
 /// The cryptography that all connections use.
 #[must_use]
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum algorithms, but the other provider needs more than a C compiler on some targets"
+)]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -41,7 +41,6 @@ enum Command {
     Sim(sim::Arguments),
 }
 
-#[expect(clippy::print_stdout, clippy::print_stderr, reason = "the program's own output")]
 fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         Command::Api(arguments) => api::run(&arguments).map_err(|error| sentence(&error)),

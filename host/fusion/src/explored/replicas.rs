@@ -326,8 +326,8 @@ impl World {
             }
             directory.age(ticks(1), NOW);
             let lease = NOW + ticks(limits.grant);
-            for node in 0..NODES {
-                if let Some((asked, _)) = self.asked[node] {
+            for (node, asked) in self.asked.iter().enumerate() {
+                if let Some((asked, _)) = asked {
                     directory.answer(id(node), asked.session, NOW, lease);
                 }
             }

@@ -52,7 +52,7 @@ impl OrderedStore for Failing {
 
 impl LogDb for Failing {
     fn commit(&self, batch: Batch, durability: Durability) -> Result<(), skerry_store::Error> {
-        let left = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        let left = self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         let closed = |_| skerry_store::Error::Closed { writer: "a log that fails".to_owned() };
         left.map_err(closed)?;
         self.log.commit(batch, durability)

@@ -470,7 +470,7 @@ impl Archive {
         }
         let route = route::find(&self.bases, &self.logs, to)?;
         // All shards end at the same SCN. Otherwise a transaction could be there in part.
-        let to = to.or(Some(route.last).filter(|_| route.logs.len() > 1));
+        let to = to.or((route.logs.len() > 1).then_some(route.last));
         let writer = Arc::new(StateWriter::start(Arc::clone(&databases.state), databases.mode)?);
         let mut unrepeated = Unrepeated::default();
         let replicas = self.fill(&route, to, (&databases, &writer), &mut unrepeated, &tell).await?;

@@ -87,7 +87,7 @@ impl AttachmentService {
                 return self.log_store(FileStore { owner, ..own }).await;
             }
         }
-        let holder = Some(self.node.id()).filter(|_| catalog.format >= Format::CUSTODY);
+        let holder = (catalog.format >= Format::CUSTODY).then(|| self.node.id());
         let setting = FileStore { is_default: true, holder, ..self.new_setting(&catalog, url) };
         self.begin(setting).await.map_err(|problem| match problem.kind {
             ProblemKind::Refused if self.node.members_now().len() > 1 => unavailable(NO_STORE),

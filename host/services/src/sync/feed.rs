@@ -596,7 +596,7 @@ impl Feed<'_> {
             withheld,
             echo: None,
         };
-        let writer = Some(&seen.version.origin).filter(|_| has_deltas && head.live && echoes_to.is_some());
+        let writer = (has_deltas && head.live && echoes_to.is_some()).then_some(&seen.version.origin);
         self.writers.borrow_mut().extend(writer.cloned());
         // Only the newest version is echoed. An earlier batch may have brought the others, and the edge has released those.
         if writer.is_some() && writer == echoes_to {

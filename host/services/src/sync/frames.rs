@@ -23,8 +23,8 @@ use crate::env::executor::compute;
 use crate::messages::sync::{FrameAction, FrameCall, FrameSlice};
 use crate::node::Node;
 use crate::sync::limits::{
-    FRAME_HELD_BYTES_MIN, FRAME_SLICE_BYTES_MAX, FRAME_UNUSED_MAX, FRAMES_HELD_BYTES_MAX, FRAMES_HELD_ESTIMATE,
-    LARGE_FRAMES_MAX, SLOWEST_LINE_BYTES_PER_SECOND,
+    FRAME_HELD_BYTES_MIN, FRAME_SLICE_BYTES_MAX, FRAME_UNUSED_MAX, FRAMES_HELD_BYTES_MAX, LARGE_FRAMES_MAX,
+    SLOWEST_LINE_BYTES_PER_SECOND,
 };
 
 /// One unit for each frame that is large after decompression. Such a frame can arrive as a few compressed bytes.
@@ -156,7 +156,7 @@ impl<F> Weighter<String, Held<F>> for BySize {
 impl<F: Clone> HeldFrames<F> {
     fn shared() -> Arc<Mutex<Self>> {
         let bytes = FRAMES_HELD_BYTES_MAX.min(Share::Frames.bytes() as u64 / 2);
-        let cache = Cache::with_weighter(FRAMES_HELD_ESTIMATE, bytes, BySize { weight_max: bytes / 2 });
+        let cache = Cache::with_weighter(bytes, BySize { weight_max: bytes / 2 });
         Arc::new(Mutex::new(Self { cache, swept: Instant::now() }))
     }
 

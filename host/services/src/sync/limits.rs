@@ -22,7 +22,8 @@ pub const FRAME_HELD_BYTES_MIN: usize = 1 << 10;
 /// An answer of at least this many bytes gets a digest, by which its receiver can ask for the rest after an interruption.
 #[doc(hidden)]
 pub const RESUMABLE_ANSWER_BYTES_MIN: usize = 16 << 10;
-/// About how many frames the held bytes are. The number only sets the size of tables.
+/// About how many frames the held bytes are.
+#[deprecated(since = "0.5.0", note = "the cache sizes its tables by itself")]
 pub const FRAMES_HELD_ESTIMATE: usize = 256;
 /// Large frames from edges that a node decodes at once, since they take memory. A frame counts until it is answered,
 /// except for a pull that is small once it is decoded.

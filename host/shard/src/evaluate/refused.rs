@@ -244,7 +244,7 @@ pub(super) fn consumptions(context: &Context, push: &Push, verdicts: &[Verdict])
     let accepted = verdicts.iter().enumerate().filter(|(_, verdict)| !matches!(verdict, Verdict::Refused(_)));
     let mut ids: Vec<_> = accepted.filter_map(|(at, _)| Some(ticket(context, push, at)?.id())).collect();
     ids.dedup();
-    let retry = Some(Decider::by_retry()).filter(|_| context.catalog.format >= Format::CUSTODY);
+    let retry = (context.catalog.format >= Format::CUSTODY).then(Decider::by_retry);
     ids.into_iter().map(|id| LinkNote::deciding(id, retry.as_ref())).collect()
 }
 

@@ -99,7 +99,7 @@ pub fn has_removed_values(
 ) -> Result<bool, Problem> {
     let Some(engine) = context.engine(collection)? else { return Ok(false) };
     // A later epoch begins by replacing values, to carry the open conflicts.
-    let start = Some(first).filter(|_| head.epoch != Epoch::default());
+    let start = (head.epoch != Epoch::default()).then_some(first);
     if start == Some(last) {
         return Ok(false);
     }

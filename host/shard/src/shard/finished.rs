@@ -161,8 +161,8 @@ fn finish_version(
 /// One byte string with all changes, then the push of each change.
 impl Serialize for FinishedChanges {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let packed: Vec<u8> = Vec::with_capacity(self.approximate_bytes());
-        let packed = postcard::to_extend(&self.0, packed).map_err(ser::Error::custom)?;
+        let mut packed: Vec<u8> = Vec::with_capacity(self.approximate_bytes());
+        postcard::to_extend(&self.0, &mut packed).map_err(ser::Error::custom)?;
         let pushes: Vec<_> = self.0.iter().map(|change| &change.push).collect();
         (serde_bytes::Bytes::new(&packed), pushes).serialize(serializer)
     }

@@ -45,9 +45,9 @@ pub(crate) enum Error {
     #[error("the data folder {} belongs to a node or an edge: choose another folder with --data", path.display())]
     OtherFolder { path: PathBuf },
     #[error("core node {node}: {source}")]
-    Core { node: NodeId, source: server::Error },
+    Core { node: NodeId, source: Box<server::Error> },
     #[error("edge {edge}: {source}")]
-    Edge { edge: String, source: skerry_edge::OpenError },
+    Edge { edge: String, source: Box<skerry_edge::OpenError> },
     #[error("edge {edge}: {source}")]
     EdgeHttp { edge: String, source: ListenError },
     #[error("edge {edge} cannot sync: {source}")]
@@ -114,7 +114,7 @@ impl Machine {
         let options = ServeOptions { origins: self.options.origins.clone(), ..options };
         let (node, stop) = (options.node, self.stop.clone());
         self.tasks.spawn(async move {
-            server::run(options, stop, || {}).await.map_err(|source| Error::Core { node, source })
+            server::run(options, stop, || {}).await.map_err(|source| Error::Core { node, source: Box::new(source) })
         });
     }
 
@@ -137,7 +137,7 @@ impl Machine {
             subscription: None,
             trust: CoreTrust::default(),
         };
-        let failed = |source| Error::Edge { edge: name.to_owned(), source };
+        let failed = |source| Error::Edge { edge: name.to_owned(), source: Box::new(source) };
         let tokens = TokenStore::of(&opening.data).map_err(|error| failed(error.into()))?;
         let edge = Edge::open(opening).await.map_err(failed)?;
         let http = |source| Error::EdgeHttp { edge: name.to_owned(), source };

@@ -43,7 +43,7 @@ pub(super) async fn play(machine: &mut Machine) -> Result<(), Error> {
         let alone = node_at(data.join(core_folder(node)), port);
         share_attachments(&alone.data).map_err(|source| Error::Core {
             node,
-            source: StartError::Folder { path: data.to_owned(), source }.into(),
+            source: Box::new(StartError::Folder { path: data.to_owned(), source }.into()),
         })?;
         machine.start_core(ServeOptions { node, bootstrap, members, example: Some(lantern()?), ..alone });
     }

@@ -135,7 +135,6 @@ struct Failure<'a> {
 /// Prints why a command failed and returns exit code 1. The error is one sentence, or one line of JSON with the problem
 /// document of the node, if there is one. When the reader of the output has closed the pipe, the command has not failed
 /// and the exit code is 0.
-#[must_use]
 pub fn fail(error: &(dyn std::error::Error + 'static), problem: Option<&Problem>, json: bool) -> ExitCode {
     let closed = |error: &(dyn std::error::Error + 'static)| {
         error.downcast_ref::<io::Error>().and_then(io::Error::get_ref).is_some_and(|cause| cause.is::<ReaderGone>())

@@ -35,7 +35,6 @@ impl Edge {
     }
 
     /// Reads a file that a document names, in verified parts. Those that this edge lacks come from the core.
-    #[must_use]
     pub fn attachment(&self, at: Address, name: Attachment) -> BoxStream<'static, Answer<Bytes>> {
         read(self.file(FileId { at, name }), name.whole())
     }
@@ -53,7 +52,6 @@ impl Edge {
     }
 
     /// Yields that status at once, and again whenever it has changed. Ends when the edge stops.
-    #[must_use]
     pub fn watch_attachments(&self) -> BoxStream<'static, AttachmentStatus> {
         let statuses =
             stream::unfold((self.clone(), self.files.watch(), None), |(edge, mut changes, last)| async move {

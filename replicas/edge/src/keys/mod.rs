@@ -36,6 +36,7 @@ pub(crate) mod unsettled;
 pub(crate) mod withheld;
 
 use std::borrow::Borrow;
+use std::convert::Infallible;
 use std::marker::PhantomData;
 
 use bytes::Bytes;
@@ -249,16 +250,16 @@ impl<K: KeyPart, V: Serialize + DeserializeOwned> Rows<K, V> {
 }
 
 /// Measures the value first. The database holds the buffer for a while, so it must have no unused memory.
-fn encode_compact(value: &impl Serialize) -> postcard::Result<Bytes> {
+fn encode_compact(value: &impl Serialize) -> Result<Bytes, postcard::SerializerError<Infallible, Infallible>> {
     let row = (COMPACT_FORMAT, value);
-    let mut buffer = vec![0; postcard::serialize_with_flavor(&row, postcard::ser_flavors::Size::default())?];
-    postcard::to_slice(&row, &mut buffer)?;
+    let mut buffer = Vec::with_capacity(postcard::serialized_size(&row)?);
+    postcard::to_extend(&row, &mut buffer)?;
     Ok(buffer.into())
 }
 
 fn decode_compact<V: DeserializeOwned>(stored: &[u8]) -> Result<V, String> {
     let encoded = value::strip_format(COMPACT_FORMAT, stored).map_err(|error| error.to_string())?;
-    match postcard::take_from_bytes(encoded).map_err(|error| format!("it cannot be decoded: {error}"))? {
+    match postcard::take_from_bytes(encoded).map_err(|error| format!("it cannot be decoded: {error:?}"))? {
         (value, []) => Ok(value),
         (_, rest) => Err(value::Error::Trailing { bytes: rest.len() }.to_string()),
     }

@@ -127,7 +127,9 @@ impl Reader {
 
 impl Cursor {
     fn encode(&self) -> String {
-        hex::encode(postcard::to_extend(self, Vec::new()).expect("plain data serializes"))
+        let mut bytes = Vec::new();
+        postcard::to_extend(self, &mut bytes).expect("plain data serializes");
+        hex::encode(bytes)
     }
 }
 

@@ -49,12 +49,12 @@ impl Replica {
 
 impl LiveDocuments {
     pub(crate) fn new() -> Self {
-        let cache = Cache::with_weighter(limits::LIVE_DOCUMENTS_ESTIMATE, limits::LIVE_DOCUMENTS_BYTES_MAX, ByMemory);
+        let cache = Cache::with_weighter(limits::LIVE_DOCUMENTS_BYTES_MAX, ByMemory);
         Self { cache, is_used: false }
     }
 
     pub(crate) fn copy_for(&self, places: &BTreeSet<DocumentId>) -> Self {
-        let cache = Cache::with_weighter(places.len().max(1), self.cache.capacity(), ByMemory);
+        let cache = Cache::with_weighter(self.cache.capacity(), ByMemory);
         let mut copy = Self { cache, is_used: false };
         for place in places {
             if let Some(Live { document, .. }) = self.cache.get(place) {

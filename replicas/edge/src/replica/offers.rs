@@ -192,7 +192,7 @@ impl Replica {
 
     /// `None` if the core is too old to list work.
     fn listing_cluster(&self) -> Option<ClusterId> {
-        Some(self.identity.home?.cluster).filter(|_| self.identity.protocol >= Some(envelope::PROTOCOL))
+        (self.identity.protocol >= Some(envelope::PROTOCOL)).then_some(self.identity.home?.cluster)
     }
 
     fn put_offer(&mut self, offer: &Offer) {

@@ -134,7 +134,7 @@ impl Reader {
             key,
             etag: etag(self.timeline, id, version.plugin),
             scn: Some(id.scn.to_string()),
-            origin: Some(version.origin).filter(|_| !unsubscribed),
+            origin: (!unsubscribed).then_some(version.origin),
             time: Some(version.time_ms),
             value: view.and_then(|view| view.object().ok()),
             collection_deleted: false,

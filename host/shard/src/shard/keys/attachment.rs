@@ -240,7 +240,7 @@ pub(crate) fn apply(
         }
     }
     batch.delete(feed_key(*revision));
-    uploaded::update(batch, rows, before.as_ref(), Some(file).filter(|_| !matches!(change, FileChange::Remove(_))))?;
+    uploaded::update(batch, rows, before.as_ref(), (!matches!(change, FileChange::Remove(_))).then_some(file))?;
     if format >= Format::CUSTODY {
         match file.is_complete() && !matches!(change, FileChange::Remove(_)) {
             true => batch.put(source_key(document, name), super::encode(document)),

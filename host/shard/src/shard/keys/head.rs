@@ -164,7 +164,7 @@ pub fn decode(value: &[u8]) -> Result<Head, Unreadable> {
 /// Decodes a head. Also returns the row of its version, if the value contains it.
 pub(crate) fn decode_with(value: &Bytes) -> Result<(Head, Option<Bytes>), Unreadable> {
     let Some(packed) = value.strip_prefix(&[PACKED]) else { return Ok((super::decode("head", value)?, None)) };
-    let unreadable = |error: postcard::Error| Unreadable { key: "head".to_owned(), reason: error.to_string() };
+    let unreadable = |error| Unreadable { key: "head".to_owned(), reason: format!("{error:?}") };
     let ((version, epoch, live, conflicts, stored, state, revision), rest) =
         postcard::take_from_bytes(packed).map_err(unreadable)?;
     let inline = (!rest.is_empty()).then(|| value.slice_ref(rest));

@@ -1,6 +1,5 @@
 //! Live queries and the change feed of a running edge.
 
-use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use serde_json::Value;
 use skerry_query::{Find, FoundPage};

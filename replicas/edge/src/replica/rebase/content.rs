@@ -171,7 +171,7 @@ impl PresentVersion<'_> {
                 return Err(needs_resolver("others have edited and deleted the document"));
             }
             // The replay would remove the value of the others too.
-            let history = Some(&*json).filter(|_| mode == Mode::Automatic);
+            let history = (mode == Mode::Automatic).then_some(&*json);
             if let Some((path, _)) = uncovered_values(&late, &Present { history, ..present })?.first() {
                 return Err(needs_resolver(&format!(
                     "it removes {}, which others have written too",
@@ -192,7 +192,7 @@ impl PresentVersion<'_> {
         // No value can be later than the write if the document is as its writer saw it.
         let is_contested = content.as_ref() != Some(&seen) || json.has_listed_losers() || run.seen().is_some();
         let may_lose = mode == Mode::Automatic && is_contested && self.may_lose(&late)?;
-        let history = Some(&*json).filter(|_| may_lose);
+        let history = may_lose.then_some(&*json);
         let present = Present { history, ..present };
         let rebased = if mode == Mode::Automatic { run.rebase(&late, &present) } else { rebase(&late, &present, mode) };
         let context = WriteContext { base: revived.as_ref(), seen: content.as_ref(), ..*context };

@@ -98,7 +98,7 @@ impl LateWrite<'_> {
         engine: &dyn Engine,
         chooser: Chooser<'_>,
     ) -> Result<(Viewed, LateMerge), Error> {
-        let content = present.or(Some(self.seen).filter(|_| !matches!(chooser, Chooser::Document(..))));
+        let content = present.or((!matches!(chooser, Chooser::Document(..))).then_some(self.seen));
         let branch = Branch::of(self, engine, chooser)?;
         branch.merge_after(&[branch.just_before(content)], content, chooser)
     }

@@ -170,8 +170,7 @@ impl JsonDocument {
         let present = Present {
             content: Some(present),
             deleted: None,
-            history: Some(self)
-                .filter(|_| precedence == Precedence::ByTime && is_contested && self.has_recorded_times()),
+            history: (precedence == Precedence::ByTime && is_contested && self.has_recorded_times()).then_some(self),
             engine: &JsonEngine { empty: self.unwritten()? },
             chooser,
             text: &text,

@@ -34,7 +34,7 @@ fn a_tick_stays_with_its_line() {
 fn a_repeated_line_belongs_to_its_section() {
     let days = |days: &str| {
         days.split(' ')
-            .map(|day| format!("{}\n- [{}] run\n", &day[..3], &day[3..].replace('_', " ")))
+            .map(|day| format!("{}\n- [{}] run\n", &day[..3], day[3..].replace('_', " ")))
             .collect::<String>()
     };
     let check = |texts: [&str; 4]| check(&days(texts[0]), &days(texts[1]), &days(texts[2]), &days(texts[3]));

@@ -56,7 +56,7 @@ impl Desk {
 
     /// A client of the other nodes than the one that has answered `client`, if there are any.
     pub(super) fn elsewhere(&self, client: &Client, token: &str) -> Client {
-        self.client_without(token, Some(client.preferred()).filter(|_| self.urls.len() > 1))
+        self.client_without(token, (self.urls.len() > 1).then(|| client.preferred()))
     }
 
     fn client_without(&self, token: &str, avoided: Option<&String>) -> Client {

@@ -289,7 +289,7 @@ impl Desk {
         self.company.books().ledger.allow_removal_of_files(surely_restored_ms);
         if deleted.is_ok() {
             let losses = self.company.books().ledger.losses;
-            self.company.books().restore_began = Some(losses).filter(|_| !self.has_met_loss());
+            self.company.books().restore_began = (!self.has_met_loss()).then_some(losses);
             self.restore(client, &moment).await;
             self.company.books().restore_began = None;
             // Also an interrupted restore has all settings, if it has created the collection.

@@ -16,7 +16,7 @@ use skerry_host::membership::MembershipService;
 use skerry_host::shard::format::Format;
 use skerry_model::document::View;
 use skerry_model::request::Address;
-use skerry_model::{CollectionName, Nonce, Origin};
+use skerry_model::{CollectionName, Nonce, Origin, Timeline};
 
 use super::super::super::faults::Counts;
 use super::super::super::features::{Feature, Features, Meetings, Touches};
@@ -69,10 +69,12 @@ pub(in crate::simulation) struct Books {
     pub(super) restore_began: Option<u32>,
     /// The team of each device's user, by the name of the device.
     pub(super) teams: BTreeMap<String, &'static str>,
-    /// For each device, the first write after it has caught up with the last loss or its last move. [`Mark::MAX`] until then.
+    /// For each device, the first write after it has caught up with the last loss or its last move. [`Mark::MAX`] from a loss until then.
     pub(super) caught_up: BTreeMap<String, Mark>,
-    /// The devices that have said hello since then. Only a hello makes a device follow a restored core.
+    /// The devices that have said hello since the last loss. Only a hello makes a device follow a restored core.
     pub(super) greeted: BTreeSet<String>,
+    /// The timeline of each device's last pull. A device with the URLs of another cluster syncs with its own until it may move.
+    pub(super) timelines: BTreeMap<Origin, Timeline>,
     /// How many pulls of each device have offered a comparison since its last hello.
     pub(super) comparisons: BTreeMap<Origin, u32>,
     /// How many pulls of each device in a row have asked for whole documents.

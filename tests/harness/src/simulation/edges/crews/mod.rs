@@ -35,7 +35,6 @@ use super::super::stock::EdgePlugins;
 use super::super::terminal::Terminal;
 use super::machine::EdgeMachine;
 use super::storm::EdgeStorm;
-use crate::checkers::jobs::Mark;
 
 /// The chances that something begins in a tick.
 const CLAIM_CHANCE: f64 = 0.000_4;
@@ -152,8 +151,6 @@ impl Crew {
         self.storm.forget(self.devices.len().saturating_sub(1), &mut self.devices);
         let Some(mut device) = self.devices.pop() else { return false };
         device.point_at(to.urls.to_vec());
-        self.company.books().caught_up.insert(device.replica.to_string(), Mark::MAX);
-        self.company.books().greeted.remove(device.replica.as_str());
         to.devices.push(device);
         true
     }

@@ -10,7 +10,7 @@ use skerry_channel::frame;
 use skerry_channel::message::{Answer, Request};
 use skerry_host::api::Services;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::{Origin, cbor};
+use skerry_model::{Origin, Timeline, cbor};
 
 use super::company::{Company, JOBS, address, json_in, principal_of};
 use super::watch::last_content;
@@ -43,8 +43,10 @@ pub(super) async fn answer(
         count_whole_pulls(&request.message, &company);
     }
     let sender = if matches!(call.base(), Some(Request::Hello(_))) { believed } else { real };
-    let puller = if let Some(Request::Pull(pull)) = call.base() { Some(pull.replica.clone()) } else { None };
-    // A pull that began before a move or a loss brings no news of it.
+    let pull = if let Some(Request::Pull(pull)) = call.base() { Some(pull) } else { None };
+    let puller = pull.map(|pull| pull.replica.clone());
+    let timeline = pull.and_then(|pull| pull.cursors.first()).map(|cursor| cursor.timeline);
+    // A pull that began before a loss brings no news of it.
     let has_greeted = puller.as_ref().is_some_and(|device| company.books().greeted.contains(device.as_str()));
     if let Some(Request::Hello(hello)) = call.base() {
         company.books().greeted.insert(hello.replica.to_string());
@@ -57,6 +59,9 @@ pub(super) async fn answer(
     if let (Answer::Pulled(pulled), Some(device)) = (&answer.message, puller) {
         if has_greeted {
             note_pull(&device, &company);
+        }
+        if let Some(timeline) = timeline {
+            note_timeline(&device, timeline, &company);
         }
         let documents = || pulled.batches.iter().flat_map(|batch| &batch.documents);
         let has_fold = documents().filter_map(|document| document.merge.as_ref()).any(|merge| merge.saved.is_some());
@@ -89,6 +94,13 @@ fn note_pull(device: &Origin, company: &Company) {
     let books = &mut *company.books();
     if let Some(first) = books.caught_up.get_mut(device.as_str()) {
         *first = books.ledger.next_mark().min(*first);
+    }
+}
+
+fn note_timeline(device: &Origin, timeline: Timeline, company: &Company) {
+    let books = &mut *company.books();
+    if books.timelines.insert(device.clone(), timeline).is_some_and(|before| before != timeline) {
+        books.caught_up.insert(device.to_string(), books.ledger.next_mark());
     }
 }
 

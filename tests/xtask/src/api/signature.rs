@@ -48,10 +48,10 @@ impl<'a> Signatures<'a> {
     }
 
     /// The header of an `impl` block. It omits the type with the id `subject`, and the conditions of automatic traits, which
-    /// name private fields.
+    /// name private fields. It also omits the conditions of a block without parameters, which always hold.
     pub(super) fn implementation(self, block: &Value, subject: &Value) -> String {
-        let (parameters, conditions) =
-            if block["is_synthetic"] == true { Default::default() } else { self.generics(&block["generics"]) };
+        let is_plain = block["is_synthetic"] == true || items(&block["generics"]["params"]).next().is_none();
+        let (parameters, conditions) = if is_plain { Default::default() } else { self.generics(&block["generics"]) };
         let is_subject = block["for"]["resolved_path"]["id"] == *subject;
         let target = if is_subject { String::new() } else { format!(" for {}", self.of_type(&block["for"])) };
         format!("impl{parameters} {}{target}{conditions}", self.path(&block["trait"]))

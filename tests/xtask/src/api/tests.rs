@@ -62,6 +62,8 @@ fn other_changes_are_additions_or_invisible() {
     check("sort: bool", "sort: bool, skip: u32", "");
     check("step: u8", "by: u8", "");
     check("inner", "moved", "");
+    let by_hand = "impl Clone for Scn where Box<Self>: 'static { fn clone(&self) -> Self { Self(0) } }";
+    check("#[derive(Clone)]", by_hand, "");
     check("pub use", "#[doc(hidden)] pub struct Envelope { pub pull: Pull } pub use", "");
     check("Busy", "Busy, Full", "shop::Kind\n    variant Full\n    variant Full exhaustive unit\n");
     check("Option<u8>;", "Option<u8>; fn put(&self) {}", "shop::Store\n    fn put(&Self)\n");

@@ -38,15 +38,15 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Garbage collection looks for ended epochs and deleted collections once a minute.
 const SECONDS_MAX: usize = 200;
 
-fn ann() -> Address {
+pub(super) fn ann() -> Address {
     "people/ann".parse().unwrap()
 }
 
-fn view(value: Value) -> View {
+pub(super) fn view(value: Value) -> View {
     View::of(value.as_object().unwrap()).unwrap()
 }
 
-fn put(value: Value) -> Write {
+pub(super) fn put(value: Value) -> Write {
     Write::Put(view(value).object().unwrap())
 }
 
@@ -57,7 +57,7 @@ where
     world.call(0, SOON, call).unwrap().unwrap()
 }
 
-async fn create_collection(services: Services) {
+pub(super) async fn create_collection(services: Services) {
     let step = CatalogStep::CreateCollection {
         name: ann().collection,
         policy: Policy::Lww,

@@ -29,6 +29,8 @@ mod link_mistakes;
 #[cfg(test)]
 mod membership;
 #[cfg(test)]
+mod old_work;
+#[cfg(test)]
 mod older_folders;
 #[cfg(test)]
 #[cfg(debug_assertions)]

@@ -8,7 +8,6 @@ use skerry_api::access::Principal;
 use skerry_channel::limits::OFFERED_BYTES_MAX;
 use skerry_channel::refused::RefusedWrite;
 use skerry_channel::refused::{RefusedWork, Ticket, WorkFate, WorkReport};
-use skerry_channel::rights::Right;
 use skerry_model::attachment::Attachment;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{Origin, ShardId};
@@ -76,11 +75,8 @@ impl SyncService {
                 && work.check().is_ok()
         };
         let needs_rights = |work: &RefusedWork| {
-            let has_files = |write: &&RefusedWrite| Attachment::named_in(write.edit.json()).next().is_some();
-            let lacks_key = |write: &RefusedWrite| {
-                !sender.rights.include(&Right::to_read(write.at.collection.clone(), &write.at.key))
-            };
-            catalog.format >= Format::CUSTODY && work.writes.iter().filter(has_files).any(lacks_key)
+            let has_files = |write: &RefusedWrite| Attachment::named_in(write.edit.json()).next().is_some();
+            catalog.format >= Format::CUSTODY && work.writes.iter().any(has_files)
         };
         // An older node would store the entry without its cursor, and a stale form would then be applied as a creation.
         let fits_format = |work: &RefusedWork| {

@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use skerry_channel::authority::{Authority, RuleUse, Scope, Signature};
 use skerry_channel::refused::{Edit, RefusedWrite};
+use skerry_channel::rights::{Right, Rights};
 use skerry_model::attachment::Attachment;
 use skerry_model::document::View;
 use skerry_model::engine::json::{OwnChanges, spliced};
@@ -359,7 +360,12 @@ pub fn check_applied_files(
     collection: &Collection,
     AppliedWrite { listed, refused, result, known }: AppliedWrite<'_>,
 ) -> Result<(), Problem> {
-    let Some(rights) = &listed.writer_rights else { return Ok(()) };
+    // Work from before format 17 has no rights, so nothing proves that its writer could read a removed file.
+    let rights = &listed.writer_rights.clone().unwrap_or_else(|| Arc::new(Rights::none()));
+    let to_read = Right::to_read(refused.at.collection.clone(), &refused.at.key);
+    if context.catalog.format < Format::CUSTODY || rights.include(&to_read) {
+        return Ok(());
+    }
     let present = known[0].map(View::object).transpose()?;
     let named = match (result, &present) {
         // Each splice may have only a part of a name.
@@ -385,11 +391,13 @@ pub fn check_applied_files(
     let write = NamingWrite { rows, working: &working, own: Some(OwnChanges::Of(&edge)) };
     let checked = WriteRights::new(&authority, context, collection).check_added_files(write, added);
     let reason = match checked {
-        Ok(UnprovenNames(names)) if names.is_empty() => return Ok(()),
+        // Uploads from before format 17 have no suppliers, so the names in work of that time would stay unproven.
+        Ok(UnprovenNames(names)) if names.is_empty() || listed.writer_rights.is_none() => return Ok(()),
         // The applier's write would open the file, whoever supplies it.
         Ok(_) => format!("it names a file that {} has not uploaded to this cluster yet", listed.writer),
         Err(problem) if problem.kind == ProblemKind::NotAllowed => {
-            format!("it names a removed file that {} could not read", listed.writer)
+            let could = if listed.writer_rights.is_some() { "could not" } else { "may not have been able to" };
+            format!("it names a removed file that {} {could} read", listed.writer)
         }
         Err(problem) => return Err(problem),
     };

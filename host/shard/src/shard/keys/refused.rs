@@ -31,7 +31,7 @@ pub struct ListedWork {
     #[serde(default)]
     pub timeline: Option<Timeline>,
     pub work: RefusedWork,
-    /// Only if the work names files, and these rights do not cover all files of its documents. Since format 17.
+    /// Only if the work names files. Since format 17.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer_rights: Option<Arc<Rights>>,
 }

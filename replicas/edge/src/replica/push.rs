@@ -189,7 +189,7 @@ impl Replica {
         }
         let outdated = self.settle(classified)?;
         self.confirm(id, confirmed);
-        self.set_accepted_position(id, published);
+        self.set_accepted_position(id, published)?;
         self.forget_purged(&forgotten, published)?;
         if !purged.is_empty() {
             refused += self.follow_purge(id, &purged, published)?;
@@ -203,12 +203,14 @@ impl Replica {
         Ok(PushOutcome::Judged { accepted, refused })
     }
 
-    /// Notes that the feed has every accepted change of this shard up to the version `published`.
-    pub(super) fn set_accepted_position(&mut self, id: ShardId, published: Option<VersionId>) {
+    /// Notes that the feed has every accepted change of this shard up to the version `published`. The feed may have passed that
+    /// version already, and no further batch may come.
+    pub(super) fn set_accepted_position(&mut self, id: ShardId, published: Option<VersionId>) -> Result<(), Error> {
         let standing = self.shards.get(&id).map(|shard| shard.standing.clone());
         if let Some(standing) = standing.filter(|standing| standing.accepted < published) {
             self.set_position(CursorRole::Main, id, FeedPosition { accepted: published, ..standing });
         }
+        self.release_accepted(id, false)
     }
 
     /// Stores the marks that the core has confirmed for a shard.

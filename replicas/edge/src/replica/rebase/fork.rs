@@ -40,8 +40,7 @@ impl Replica {
         let outdated = self.settle(self.classify_after_fork(id, runs)?)?;
         outdated.iter().try_for_each(|place| self.rebuild(place))?;
         self.store_core_marks(id);
-        self.set_accepted_position(id, runs.published);
-        self.release_accepted(id, false)?;
+        self.set_accepted_position(id, runs.published)?;
         // After a folder was copied, each shard may fork once for changes of the old incarnation. Only a fork under the
         // present incarnation can mean that two copies are in use.
         if sent == Some(self.identity.incarnation) && self.record_fork() && self.is_only_unsent_shard(id) {

@@ -252,3 +252,25 @@ fn changes_to_ended_epochs_of_documents_outside_the_selection_are_stranded() {
     assert_eq!([core.view("a1"), core.view("anew")], [Some(json!({"to": "bob"})), Some(json!({"to": "bob"}))]);
     edge.check_gone("a1");
 }
+
+/// No further batch may come, if nobody writes to the shard.
+#[test]
+fn a_creation_that_has_left_the_selection_before_its_verdict_is_gone_with_the_verdict() {
+    let mut core = Core::new(1);
+    let mut edge = enrolled("shop", &mut core);
+    edge.replica().select(Selection::parse(["items:to=ann/a"]).unwrap()).unwrap();
+    edge.sync(&mut core);
+    edge.put("a1", json!({"to": "ann"}));
+    let shard = edge.replica().ready_shards()[0];
+    let answer = core.push(&edge.replica().next_push(shard, usize::MAX).unwrap().unwrap());
+    core.write("a1", &put(json!({"to": "bob"})));
+    let mut batch = core.pull(&edge.replica().pull_request(0).unwrap().unwrap()).batches.remove(0);
+    batch.gone = Some(batch.documents.drain(..).map(|document| (document.collection, document.key)).collect());
+    edge.replica().install(batch).unwrap();
+    edge.replica().commit().unwrap();
+    edge.check("a1", json!({"to": "ann"}), VersionState::Provisional);
+
+    edge.replica().pushed(shard, answer).unwrap();
+    edge.replica().commit().unwrap();
+    edge.check_gone("a1");
+}

@@ -250,3 +250,18 @@ fn a_put_after_a_patch_keeps_what_others_have_typed() {
     let document = core.view(&at(0)).unwrap().0.object().unwrap();
     assert_eq!(Value::Object(document), json!({"body": "zero one two", "mark": 1}));
 }
+
+/// The reapplied insertions of machine 1 get another order among those of the others. So its last one is merged by content.
+#[test]
+fn an_insertion_among_reordered_ones_splits_none_of_them() {
+    let copy = Event::Copy { who: 0 };
+    let write = |who| Event::Write { who, key: 2 };
+    let pull = Event::Pull { who: 1 };
+    let mut events = vec![copy.clone(), write(0), copy, write(1), write(1), Event::Write { who: 0, key: 0 }];
+    events.extend([Event::Push { who: 2, lose: false }, pull.clone(), write(0), pull, write(0), write(1)]);
+    let splice = |number| json!({"splice": [{"path": "/body", "at": 0, "insert": format!("<{number}>")}]});
+    let mut world = World::after(Policy::Json, 1, &events, |number| Write::Operation(splice(number)));
+    assert_eq!(world.stranded(), Vec::<String>::new());
+    let text = world.shown(2)[0]["body"].as_str().unwrap().to_owned();
+    assert_eq!(Vec::from_iter((0..6).map(|number| text.matches(&format!("<{number}>")).count())), [1; 6], "{text}");
+}

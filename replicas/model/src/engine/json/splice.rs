@@ -244,6 +244,21 @@ mod tests {
     }
 
     #[test]
+    fn an_inserted_tag_splits_no_tag_of_a_reordered_text() {
+        let tags = |numbers: &[usize]| String::from_iter(numbers.iter().map(|number| format!("<{number}>")));
+        let fields = |numbers: &[usize]| Map::from_iter([("body".to_owned(), tags(numbers).into())]);
+        let seen = [4, 13, 2, 0, 11];
+        for (moved, at) in (1..seen.len()).flat_map(|moved| (0..=seen.len()).map(move |at| (moved, at))) {
+            let mut present = seen;
+            present.rotate_left(moved);
+            let typed = [&seen[..at], &[15], &seen[at..]].concat();
+            let text = ["/body".to_owned()];
+            let merged = merged_between_words([&fields(&seen), &fields(&typed)], fields(&present), &text).unwrap();
+            assert_eq!(merged["body"].as_str().unwrap().replacen("<15>", "", 1), tags(&present), "{merged:?}");
+        }
+    }
+
+    #[test]
     fn many_edits_fit_into_one_operation() {
         let text =
             |end| (0..=TEXT_SPLICES_MAX).map(|line| format!("kept {line}\n{line}{end}\n")).collect::<Vec<_>>().concat();

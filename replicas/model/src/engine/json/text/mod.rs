@@ -14,7 +14,7 @@ use std::ops::Range;
 use self::lines::{Added, Fate, Side};
 pub(super) use self::words::new_words;
 use super::difference::{Edit, edits, text_edits};
-use super::limits::COLLISIONS_MAX;
+use super::limits::{COLLISIONS_MAX, WORD_CHARACTERS_MAX};
 
 #[derive(Debug, Default)]
 pub(super) struct Merged {
@@ -179,19 +179,20 @@ fn merge_edits(base: &str, sides: [&str; 2], insertions: Insertions) -> String {
     let sides = sides.map(|text| Vec::from_iter(text.chars()));
     let mut all = Vec::new();
     for side in &sides {
-        all.extend(text_edits(&base, side).into_iter().map(|edit| (edit.old, &side[edit.new])));
+        let mut edits = text_edits(&base, side);
+        if let Insertions::BetweenWords = insertions {
+            align_with_symbols(&mut edits, side);
+        }
+        all.extend(edits.into_iter().map(|edit| (edit.old, &side[edit.new])));
     }
     all.sort_by_key(|(old, _)| (old.start, old.end));
     let mut text = Vec::new();
     let mut done = 0;
     for (old, new) in all {
         text.extend(&base[done..done.max(old.start)]);
-        let is_word_in_removal =
-            old.is_empty() && old.start < done && new.last().is_some_and(|last| last.is_whitespace());
-        let would_split = is_word_in_removal && base.get(done).is_some_and(|next| !next.is_whitespace());
         let at = match insertions {
-            Insertions::BetweenWords if would_split => {
-                text.iter().rposition(|letter: &char| letter.is_whitespace()).map_or(0, |space| space + 1)
+            Insertions::BetweenWords if old.is_empty() && old.start < done => {
+                place_after_replacement(&text, base.get(done), [&base[..old.start], new, &base[old.start..]])
             }
             Insertions::BetweenWords | Insertions::Anywhere => text.len(),
         };
@@ -199,6 +200,41 @@ fn merge_edits(base: &str, sides: [&str; 2], insertions: Insertions) -> String {
         done = done.max(old.end);
     }
     text.iter().chain(&base[done..]).collect()
+}
+
+/// Whether neither side of a position is a letter, a digit or white space. In markup, this is what separates words.
+fn is_between_symbols(left: Option<&char>, right: Option<&char>) -> bool {
+    [left, right].into_iter().flatten().all(|symbol| !symbol.is_alphanumeric() && !symbol.is_whitespace())
+}
+
+/// A search finds `<b>` before `<i>` as `b><`, which has the same effect only until others edit `<i>`. Moves such insertions back.
+fn align_with_symbols(edits: &mut [Edit], side: &[char]) {
+    let is_cut = |at: usize| is_between_symbols(side[..at].last(), side.get(at));
+    let mut kept_from = 0;
+    for edit in edits {
+        let Range { start, end } = edit.new;
+        let room = if edit.old.is_empty() { WORD_CHARACTERS_MAX.min(start.saturating_sub(kept_from)) } else { 0 };
+        let mut steps = (0..=room).take_while(|step| *step == 0 || side[start - step] == side[end - step]);
+        if let Some(step) = steps.find(|step| is_cut(start - step) && is_cut(end - step)) {
+            *edit = Edit { old: edit.old.start - step..edit.old.end - step, new: start - step..end - step };
+        }
+        kept_from = edit.new.end + 1;
+    }
+}
+
+/// The position for an insertion into a passage that the other side has replaced. `text` ends with the replacement, and `next` follows it.
+/// An insertion that was made between words goes between words.
+fn place_after_replacement(text: &[char], next: Option<&char>, [before, inserted, after]: [&[char]; 3]) -> usize {
+    let end = text.len();
+    if inserted.last().is_some_and(|last| last.is_whitespace()) && next.is_some_and(|next| !next.is_whitespace()) {
+        text.iter().rposition(|letter| letter.is_whitespace()).map_or(0, |space| space + 1)
+    } else if is_between_symbols(before.last(), inserted.first()) && is_between_symbols(inserted.last(), after.first())
+    {
+        let mut places = (end.saturating_sub(WORD_CHARACTERS_MAX)..=end).rev();
+        places.find(|at| is_between_symbols(text[..*at].last(), text.get(*at).or(next))).unwrap_or(end)
+    } else {
+        end
+    }
 }
 
 /// Whether two texts have the same lines with the same words, in any order.

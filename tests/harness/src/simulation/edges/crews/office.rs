@@ -388,7 +388,10 @@ impl Desk {
         } else if says("the resolver cannot decide") || says("the resolver leaves a decision") {
             self.company.has(Feature::Questions).then_some(Excuse::ResolverRefusesWork)
         } else if says("has got an equal item") || says("has got the same words") {
-            ledger.has_any_arrived(marks).then_some(Excuse::ItemHasArrived)
+            // A save without a base also adds the items that its form has shown.
+            let shown =
+                if write.base.is_none() { marks_in(json!(write.value).to_string().as_bytes()) } else { Vec::new() };
+            (ledger.has_any_arrived(marks) || ledger.has_any_arrived(&shown)).then_some(Excuse::ItemHasArrived)
         } else if says("it names a removed file") {
             ledger.has_hidden_name(job, marks, books.now_ms).then_some(Excuse::WorkNamesHiddenFile)
         } else if says("has not uploaded to this cluster yet") {

@@ -86,12 +86,25 @@ fn happen(world: &mut World, event: Event) {
     }
 }
 
+/// Whether one writer puts an object into this field of a document, and another one sets or removes the same field.
+fn has_contested_object(events: &[Event], field: &str) -> bool {
+    let values = events.iter().filter_map(|event| match event {
+        Event::Write { who, key, write: Write::Put(fields) } => Some((key, who, fields.get(field))),
+        Event::Write { who, key, write: Write::Patch(patch) } => Some((key, who, Some(patch.get(field)?))),
+        Event::Write { .. } | Event::Sync(_) | Event::SetPolicy { .. } => None,
+    });
+    let values = Vec::from_iter(values);
+    let mut objects = values.iter().filter(|(.., value)| value.is_some_and(Value::is_object));
+    objects.any(|(key, who, _)| values.iter().any(|(same, other, _)| key == same && who != other))
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 192, ..ProptestConfig::default() })]
 
     #[test]
     fn replicas_converge(events in proptest::collection::vec(event(), 1..60), shards in prop_oneof![Just(1_u16), Just(4)]) {
         let mut world = world(shards);
+        let contested = Vec::from_iter(FIELDS.into_iter().filter(|field| has_contested_object(&events, field)));
         for event in events {
             happen(&mut world, event);
         }
@@ -102,14 +115,16 @@ proptest! {
                 prop_assert_eq!(edge.view(&at(key)), expected.clone());
             }
         }
-        // Only changes to a document that was deleted and created again may be stranded, and late ones on which the
-        // resolver fails (`a_late_sale_waits_for_a_person_if_the_resolver_cannot_decide`).
+        // Only changes to a document that was deleted and created again may be stranded, late ones on which the
+        // resolver fails (`a_late_sale_waits_for_a_person_if_the_resolver_cannot_decide`), and late ones that meet a replaced
+        // object (`a_late_change_inside_a_replaced_object_waits_for_a_person`).
         let has_epochs = (0..KEYS.len()).any(|key| world.core.epoch(&at(key)) > Epoch::default());
         let has_reason = |detail: &String| {
             detail.starts_with("the document was ")
                 || detail.contains("builds on")
                 || (has_epochs && detail.starts_with("others have deleted the document, and have created another"))
                 || (has_epochs && REFUSALS.iter().any(|refusal| detail.contains(refusal)))
+                || (has_epochs && contested.iter().any(|field| detail.starts_with(&format!("others have changed /{field} too"))))
         };
         for edge in &mut world.edges {
             let stranded = edge.stranded();

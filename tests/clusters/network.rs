@@ -126,20 +126,25 @@ fn strangers_are_refused_and_counted() {
     };
     // A node that does not know the cluster's secret cannot take another node's place, whatever id it claims.
     assert!(matches!(welcomed(port, &hello(NodeId::new(2), purpose(own, timeline))), Welcome::Prove(_)));
+    // The strangers claim no member's id: each connection of that member would let the next refusal be logged again.
     let strangers = [
-        ("cluster", NodeId::new(2), purpose(ClusterId::from_bytes([9; 16]), timeline)),
+        ("cluster", NodeId::new(8), purpose(ClusterId::from_bytes([9; 16]), timeline)),
         ("member", NodeId::new(9), purpose(own, timeline)),
     ];
     let mut guess = Vec::new();
     ciborium::into_writer(&Nonce::from_bytes([9; 16]), &mut guess).unwrap();
     let guess = [&u32::try_from(guess.len()).unwrap().to_be_bytes(), &guess[..]].concat();
-    for (reason, node, purpose) in strangers {
+    for (reason, node, purpose) in strangers.clone() {
         let body = hello(node, purpose);
         for _ in 0..3 {
             send(port, u32::try_from(body.len()).unwrap(), &[&body[..], &guess].concat());
         }
         until(reason, || (refused(&cluster, 0, reason) >= 3.0).then_some(()));
-        let said = cluster.node(0).said();
+    }
+    // The log is complete only once the node has ended.
+    assert!(cluster.node(0).stop(), "{}", cluster.node(0).said());
+    let said = cluster.node(0).said();
+    for (reason, ..) in strangers {
         assert_eq!(said.matches(&format!("reason=\"{reason}\"")).count(), 1, "logged once:\n{said}");
     }
 }

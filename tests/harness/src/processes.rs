@@ -123,17 +123,22 @@ impl Process {
     }
 
     pub fn has_ended(&mut self) -> bool {
-        self.child.try_wait().expect("it ran").is_some()
+        self.outcome().is_some()
     }
 
     /// Waits for the end. Returns whether the process ended successfully.
     pub fn ended(&mut self) -> bool {
-        let status = until("a process to end", || self.child.try_wait().expect("it ran"));
+        until("a process to end", || self.outcome())
+    }
+
+    /// Whether the process ended successfully, or `None` while it runs.
+    fn outcome(&mut self) -> Option<bool> {
+        let status = self.child.try_wait().expect("it ran")?;
         // Its last output may still be in the pipe.
         if let Some(listener) = self.listener.take() {
             listener.join().expect("the listener does not panic");
         }
-        status.success()
+        Some(status.success())
     }
 
     /// The output on stderr so far.

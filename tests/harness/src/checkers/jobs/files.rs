@@ -81,10 +81,9 @@ impl JobLedger {
 
     /// Whether these bytes are a part of a file of `job` that a writer has copied to another job, which is not erased. Notes the excuse.
     pub(crate) fn excuse_copy(&mut self, job: &str, bytes: &[u8]) -> bool {
-        // An object in a store has one more byte at its beginning.
-        let has_part = |content: &Bytes| {
-            content.chunks(PART_BYTES).any(|part| bytes.ends_with(part) && bytes.len() <= part.len() + 1)
-        };
+        // An object in a store has one more byte at its beginning, and a faulty store may have kept only its first half.
+        let has_part =
+            |content: &Bytes| content.chunks(PART_BYTES).any(|part| bytes == part || part.starts_with(&bytes[1..]));
         let copies = self.files.iter().filter(|((other, _), file)| other != job && has_part(&file.content));
         let copies = Vec::from_iter(copies.map(|(copy, _)| copy.clone()));
         let kept =

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use skerry_api::client;
 use skerry_api::lifecycle::{Holder, RemainingCopy};
+use skerry_host::shard::keys::attachment::DocumentHash;
 use skerry_store::simulated::Disk;
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore, Row, StateDb as _};
 
@@ -75,9 +76,14 @@ impl World {
         }
     }
 
-    /// A copy of the cluster is out of reach.
+    /// A copy of the cluster is out of reach. A file in the job's own folder must go, even if another job has the same content.
     fn search_store(&self, company: &Company, key: &str, named: &[RemainingCopy]) {
-        let has_job = |(name, bytes): &(String, Bytes)| !name.starts_with(COPY_URL) && is_leftover(company, bytes, key);
+        let at = address(JOBS, key);
+        let own_folder = format!("/{}/", DocumentHash::of(&at.collection, &at.key).0);
+        let has_job = |(name, bytes): &(String, Bytes)| {
+            let is_own = name.contains(&own_folder) && has_marker(bytes, key);
+            !name.starts_with(COPY_URL) && (is_own || is_leftover(company, bytes, key))
+        };
         for (name, bytes) in self.store.objects().into_iter().filter(has_job) {
             let kind = if name.starts_with(FILES_URL) { Holder::Store } else { Holder::Archive };
             // The archive keeps its rows until it is pruned, but not its files.

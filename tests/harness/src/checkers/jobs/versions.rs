@@ -28,6 +28,13 @@ pub(crate) enum Writer {
     Core,
 }
 
+impl Writer {
+    /// Whether this writer brings earlier content back, by a restore of the collection or by an undo.
+    const fn restores(&self) -> bool {
+        matches!(self, Self::Operator | Self::Bulk)
+    }
+}
+
 /// What a collection checks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Checks {
@@ -81,6 +88,19 @@ impl JobHistory {
 impl JobLedger {
     /// Takes a version whose predecessors are unknown, as after a restore.
     pub(crate) fn adopt(&mut self, key: &str, history: &mut JobHistory, version: JobVersion) {
+        // A cluster can crash between the commit of a version and its first apply. Then nobody has noted what it removes.
+        if version.content.is_null() {
+            let may_delete = version.writer != Writer::Core || !history.newest[ENDS].is_null();
+            if may_delete && !version.is_erased && !history.newest.is_null() {
+                self.allow_delete(key, history);
+            }
+        } else if version.writer.restores() {
+            self.allow_restore(history, &version);
+        }
+        self.advance(key, history, version);
+    }
+
+    fn advance(&mut self, key: &str, history: &mut JobHistory, version: JobVersion) {
         version.marks.iter().for_each(|mark| self.write(*mark).has_arrived = true);
         self.follow_files(key, &history.newest, &version);
         self.job(key).was_erased |= version.is_erased;
@@ -113,14 +133,14 @@ impl JobLedger {
             self.check_erasure(key);
         } else if version.content.is_null() && !history.newest.is_null() {
             self.note_delete(key, history, &version, &change);
-        } else if version.writer == Writer::Operator || version.writer == Writer::Bulk {
-            self.allow_removal(history.arrived().filter(|mark| !shown.contains(mark)));
+        } else if version.writer.restores() {
+            self.allow_restore(history, &version);
         } else if !version.content.is_null() {
             self.check_detour(&new, &history.newest, &version, &change);
             self.check_notes(key, &version.content);
             self.check_marks(&shown, history.arrived().chain(new), version.conflicts, &change);
         }
-        self.adopt(key, history, version);
+        self.advance(key, history, version);
     }
 
     fn check_writer(&self, history: &JobHistory, version: &JobVersion, change: &str) {
@@ -194,8 +214,17 @@ impl JobLedger {
                 self.findings.fail(format!("an expiry has ended the question about {subject}: {change}"));
             }
         }
+        self.allow_delete(key, history);
+    }
+
+    fn allow_delete(&mut self, key: &str, history: &JobHistory) {
         self.job(key).was_deleted = true;
         self.allow_removal(history.arrived());
+    }
+
+    fn allow_restore(&mut self, history: &JobHistory, version: &JobVersion) {
+        let shown = marks_in(version.content.to_string().as_bytes());
+        self.allow_removal(history.arrived().filter(|mark| !shown.contains(mark)));
     }
 
     fn check_undo(&self, key: &str, history: &mut JobHistory, version: &JobVersion) {

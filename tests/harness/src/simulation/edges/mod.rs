@@ -113,6 +113,15 @@ impl Edges {
         }
     }
 
+    /// Lets each edge that shares its name with a copy of its folder pull at once. It may be in a long poll at a removed node.
+    /// Each sync holds a clone of `running` until it ends.
+    fn sync_twins(&self, running: &Arc<()>) {
+        for at in (0..self.len()).filter(|at| self.machines[*at].has_twin) {
+            let running = Arc::clone(running);
+            self.spawn(at, |edge| Box::pin(async move { drop((edge.sync_now().await, running)) }));
+        }
+    }
+
     pub(super) fn start_all(&mut self) {
         self.machines.iter_mut().filter(|machine| machine.edge().is_none()).for_each(EdgeMachine::start);
         self.crew.iter_mut().for_each(Crew::start_all);

@@ -1,6 +1,7 @@
 //! The second oracle: the marker of an erased job is in no row or object, unless `erase status` names the holder.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use skerry_host::shard::keys::attachment::DocumentHash;
 use skerry_store::simulated::Disk;
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore, Row, StateDb as _};
 
-use super::super::super::{HEAL_US_MAX, World};
+use super::super::super::{COMPARE_EVERY, HEAL_US_MAX, World};
 use super::company::{Company, JOBS, OPERATOR, address};
 use super::desk::Desk;
 use super::watch::content;
@@ -45,7 +46,12 @@ impl World {
             return company.findings.check();
         }
         let named = self.ask_each_cluster("erase status", async move |desk| status(desk, &erased).await)?;
-        // The status lacks the edges that a cluster does not know, as after a loss.
+        // The status lacks the edges that a cluster does not know, as after a loss, and cannot tell the copies of a folder apart.
+        let syncs = Arc::new(());
+        self.cities().for_each(|city| city.edges.sync_twins(&syncs));
+        while Arc::strong_count(&syncs) > 1 {
+            self.pass(COMPARE_EVERY)?;
+        }
         self.await_edges(self.now_us + HEAL_US_MAX)?;
         self.pass(DELETION_TIME)?;
         for city in self.cities().filter(|city| !city.is_lost()) {

@@ -325,3 +325,25 @@ fn an_edge_moves_to_a_spare_url_only_once_its_cluster_is_removed() {
     cloud.cli(&["replica", "remove", "box"]).unwrap();
     until_count(&cloud.url(0), 11);
 }
+
+/// An edge with a plugin takes each step of its move twice, first as a dry run.
+#[test]
+fn an_edge_with_a_plugin_remembers_that_the_url_of_its_old_cluster_is_no_longer_its_home() {
+    let berlin = city(BINARIES, "berlin", 1, 1);
+    let munich = city(BINARIES, "munich", 1, 1);
+    berlin.cli(&["plugin", "deploy", "bounded-counter"]).unwrap();
+    create(&berlin.url(0), "seats", "plugin:bounded-counter");
+    create(&berlin.url(0), "items", "lww");
+    link(&munich, &berlin.url(0));
+    until_collection(&munich, "items");
+    let mut shop = Edge::start_through(&berlin, "shop", &berlin.url(0), &["--core", &berlin.url(0)]);
+    shop.synced();
+    shop.point_at(&munich);
+    put(&shop.url(), "items/rope", &json!({}));
+    until_read(&munich.url(0), "items/rope", &json!({}));
+
+    // The first URL is dead, and none leads to Munich. So that of Berlin is no spare.
+    shop.restart_offline();
+    put(&shop.url(), "items/net", &json!({}));
+    until_read(&berlin.url(0), "items/net", &json!({}));
+}

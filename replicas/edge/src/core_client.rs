@@ -148,16 +148,23 @@ impl CoreClient {
         self.begin_with(&mut nodes, &first);
     }
 
-    /// Notes that the edge's own cluster has welcomed it at this URL. Returns what must be stored, if that has changed.
-    pub(crate) fn note_home(&self, url: &str) -> Option<KnownNodes> {
-        let known = &mut self.nodes.lock().known;
-        known.note_home(url).then(|| known.clone())
+    /// What must be stored if the edge's own cluster welcomes it at this URL and names these nodes. `None` if nothing would change.
+    pub(crate) fn nodes_after_welcome(&self, url: &str, named: &[String]) -> Option<KnownNodes> {
+        let mut known = self.nodes.lock().known.clone();
+        (known.learn(base_urls(named)) | known.note_home(url)).then_some(known)
+    }
+
+    /// Notes that the edge's own cluster has welcomed it at this URL, and has named these nodes.
+    pub(crate) fn note_welcome(&self, url: &str, named: &[String]) {
+        self.learn(named);
+        self.nodes.lock().known.note_home(url);
     }
 
     /// Takes the nodes that the core names. Returns what must be stored, if that has changed.
     pub(crate) fn learn(&self, named: &[String]) -> Option<KnownNodes> {
         let (first, mut nodes) = (self.url(), self.nodes.lock());
-        nodes.known.learn(named.iter().filter_map(|url| base_url(url)).collect()).then(|| {
+        nodes.known.learn(base_urls(named)).then(|| {
+            tracing::info!(nodes = nodes.known.named.join(" "), "the core has named its nodes");
             nodes.placement = Placement::default();
             self.begin_with(&mut nodes, &first);
             nodes.known.clone()
@@ -317,6 +324,10 @@ impl CoreClient {
         }
         Err(failed.expect("there is at least one node, and each has failed"))
     }
+}
+
+fn base_urls(named: &[String]) -> Vec<String> {
+    named.iter().filter_map(|url| base_url(url)).collect()
 }
 
 fn log_move(core: &str) {

@@ -137,7 +137,7 @@ impl Scheduler {
     }
 
     /// Like [`Owner::run`], for a step of the sync. It may call the plugins of pending changes and of `documents`.
-    /// `None` stands for any document.
+    /// `None` stands for any document. The step may first run on a copy of the replica, so it must have no other effects.
     pub(crate) async fn sync<I: Clone + Send + 'static, T: Send + 'static>(
         &self,
         documents: impl Into<Option<BTreeSet<DocumentId>>>,

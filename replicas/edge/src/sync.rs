@@ -198,14 +198,12 @@ impl Exchange {
             }
         };
         self.activity.has_returned.store(true, Ordering::Relaxed);
-        let (catalog, rules, nodes, core) = (welcome.catalog.version, with.rules, with.nodes, self.core.clone());
+        let catalog = welcome.catalog.version;
+        let known = self.core.nodes_after_welcome(&url, &with.nodes);
         let take_rules = move |replica: &mut Replica, welcomed: Welcomed| {
             if matches!(welcomed, Welcomed::Home | Welcomed::Returning) {
-                replica.take_rules(catalog, rules.clone());
-                learn_nodes(&core, replica, &nodes);
-                if let Some(known) = core.note_home(&url) {
-                    replica.take_nodes(&known);
-                }
+                replica.take_rules(catalog, with.rules.clone());
+                known.iter().for_each(|known| replica.take_nodes(known));
             }
             welcomed
         };
@@ -235,13 +233,16 @@ impl Exchange {
             };
             // Kept changes of any collection may become pending again.
             self.check_welcome(self.scheduler.sync(None, welcome, follow).await?)?;
+            self.core.note_welcome(&url, &with.nodes);
             // Only the next hello finds out whether the edge's name is free in the new cluster.
             return if is_move { Box::pin(self.hello()).await } else { Ok(()) };
         }
         let take = move |replica: &mut Replica| {
             replica.welcomed(welcome, sent_ms).map(|welcomed| take_rules(replica, welcomed))
         };
-        self.check_welcome(self.owner.run(take).await?)
+        self.check_welcome(self.owner.run(take).await?)?;
+        self.core.note_welcome(&url, &with.nodes);
+        Ok(())
     }
 
     async fn note_move(&self) -> Result<(), Stopped> {
@@ -477,13 +478,6 @@ impl Exchange {
         self.report_work().await?;
         let has_fewer = counts.borrow().stranded < stranded;
         if has_fewer { self.catch_up().await } else { Ok(()) }
-    }
-}
-
-fn learn_nodes(core: &CoreClient, replica: &mut Replica, named: &[String]) {
-    if let Some(known) = core.learn(named) {
-        tracing::info!(nodes = known.named.join(" "), "the core has named its nodes");
-        replica.take_nodes(&known);
     }
 }
 

@@ -12,7 +12,7 @@ use skerry_channel::mistake::SharedMistake;
 use skerry_channel::pull::{Cursor, cursors_after, feed_ends};
 use skerry_model::ShardId;
 
-use super::{Error, Exchange, learn_nodes};
+use super::{Error, Exchange};
 use crate::keys::DocumentId;
 use crate::limits;
 use crate::placement::NodeLoad;
@@ -219,7 +219,7 @@ impl Exchange {
             let taken = replica.pulled(timeline, catalog, &too_old)?;
             if let Some(version) = version.filter(|_| taken) {
                 replica.take_rules(version, with.rules);
-                learn_nodes(&core, replica, &with.nodes);
+                core.learn(&with.nodes).iter().for_each(|known| replica.take_nodes(known));
             }
             Ok(Some((taken, replica.missing_components())))
         });

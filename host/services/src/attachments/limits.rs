@@ -24,6 +24,8 @@ pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) const VERIFIED_DOCUMENTS_STEP: usize = 64;
 /// How long a link may fail to copy files, or may take for one page of their feed, before both sides call it behind.
 pub(super) const LINK_LAG_TOLERATED: Duration = Duration::from_secs(10);
+/// How often both sides of a link are told again whether its files are behind.
+pub(super) const LINK_LAG_REPEATED_EVERY: Duration = Duration::from_secs(10);
 /// How long a write waits for the copies of the files that it names. A maintenance job copies the rest.
 pub(super) const COPY_WAIT_MAX: Duration = Duration::from_secs(3);
 /// How often a leader looks for the sources of requested copies.

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::collect::shared_address;
-use super::limits::{LINK_LAG_TOLERATED, LINK_RETRY_PAUSE, POLL};
+use super::limits::{LINK_LAG_REPEATED_EVERY, LINK_LAG_TOLERATED, LINK_RETRY_PAUSE, POLL};
 use super::transfer::FileUser;
 use super::{AttachmentService, read_rows};
 use crate::archive::limits::FILES_STEP;
@@ -51,14 +51,22 @@ struct LagReporter {
     behind_since: Option<Instant>,
     /// The last report that both sides have got.
     told: Option<Option<String>>,
+    told_at: Option<Instant>,
 }
 
 impl LagReporter {
+    /// An unchanged report is repeated, because a late one may have replaced it: from an earlier leader, or from the other cluster
+    /// while that was still the side that connects.
+    fn is_due(&self, reason: &Option<String>) -> bool {
+        let is_tolerated = self.behind_since.is_some_and(|since| since.elapsed() < LINK_LAG_TOLERATED);
+        let is_recent = self.told_at.is_some_and(|at| at.elapsed() < LINK_LAG_REPEATED_EVERY);
+        !(is_tolerated || (is_recent && self.told.as_ref() == Some(reason)))
+    }
+
     /// `reason` is `None` once all files are copied.
     async fn report(&mut self, source: Side<'_>, target: Side<'_>, reason: Option<String>) {
         self.behind_since = reason.as_ref().and(self.behind_since.or_else(|| Some(Instant::now())));
-        let is_tolerated = self.behind_since.is_some_and(|since| since.elapsed() < LINK_LAG_TOLERATED);
-        if is_tolerated || self.told.as_ref() == Some(&reason) {
+        if !self.is_due(&reason) {
             return;
         }
         let mut is_told = true;
@@ -68,6 +76,7 @@ impl LagReporter {
             is_told &= !told.is_err_and(|problem| problem.kind == ProblemKind::Unavailable);
         }
         self.told = is_told.then_some(reason);
+        self.told_at = Some(Instant::now());
     }
 }
 
@@ -226,5 +235,18 @@ impl AttachmentService {
                 Some(_) | None => {}
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unchanged_report_is_repeated() {
+        let lag = LagReporter { behind_since: None, told: Some(None), told_at: Some(Instant::now()) };
+        assert!(!lag.is_due(&None));
+        sleep(LINK_LAG_REPEATED_EVERY).await;
+        assert!(lag.is_due(&None));
     }
 }

@@ -136,4 +136,8 @@ impl JobLedger {
     pub(crate) fn may_be_erased(&self, key: &str) -> bool {
         self.jobs.get(key).is_some_and(|job| job.erasure != Erasure::None)
     }
+
+    fn is_erased_in_drill(&self, key: &str) -> bool {
+        self.jobs.get(key).is_some_and(|job| job.is_erased_in_drill)
+    }
 }

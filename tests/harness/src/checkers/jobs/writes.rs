@@ -134,6 +134,11 @@ impl JobLedger {
         marks.iter().any(|mark| self.writes[*mark as usize].is_blind)
     }
 
+    /// Whether one of these writes is blind, and no core has accepted it.
+    pub(crate) fn has_unsent_creation(&self, marks: &[Mark]) -> bool {
+        marks.iter().map(|mark| &self.writes[*mark as usize]).any(|write| write.is_blind && !write.has_arrived)
+    }
+
     /// Whether a version at a core has had one of these writes.
     pub(crate) fn has_any_arrived(&self, marks: &[Mark]) -> bool {
         marks.iter().any(|mark| self.writes[*mark as usize].has_arrived)
@@ -142,8 +147,7 @@ impl JobLedger {
     /// Notes that a form with the writes `seen` is saved after its job has left the device. If the device has created that job, and no core
     /// has accepted it, the save is a further creation. It competes with all values of the job at the core.
     pub(crate) fn note_stale_save(&mut self, mark: Mark, seen: &[Mark]) {
-        let is_unsent_creation = |write: &WriteEntry| write.is_blind && !write.has_arrived;
-        if seen.iter().any(|mark| is_unsent_creation(&self.writes[*mark as usize])) {
+        if self.has_unsent_creation(seen) {
             let intent = &mut self.write(mark).intent;
             intent.changed.append(&mut intent.repeated);
         }
@@ -177,6 +181,12 @@ impl JobLedger {
         for (mark, write) in (0..).zip(&self.writes) {
             let times = outcome.shown.get(&mark).copied().unwrap_or(0);
             let is_present = times > 0 || outcome.candidates.contains(&mark);
+            let has_hour = write.intent.hours.as_ref().is_some_and(|counter| outcome.hours.get(counter) == Some(&1));
+            if has_hour && !is_present && write.is_of_deleted_collection && !write.has_arrived {
+                let evidence = "its transaction has committed, and its collection was deleted before it had a version";
+                self.findings.excuse(Excuse::DeletedWithCollection, self.name(mark), evidence);
+                continue;
+            }
             if times > 1 && outcome.reported_doubles.contains(&write.intent.job) {
                 self.findings.excuse(Excuse::DoubleIsListed, self.name(mark), "a cluster lists its job as repeated");
             } else if times > 1 {
@@ -200,7 +210,7 @@ impl JobLedger {
         let evidence = format!("its transaction has added {found} hours; {write:?}");
         match write.torn {
             Some(excuse) if found <= 1 => self.findings.excuse(excuse, self.name(mark), evidence),
-            _ if found == 1 && self.jobs[&write.intent.job].is_erased_in_drill => {
+            _ if found == 1 && self.is_erased_in_drill(&write.intent.job) => {
                 self.findings.excuse(Excuse::UnnoticedDrill, self.name(mark), evidence);
             }
             _ if found > 1 && outcome.reported_double_hours.contains(counter) => {
@@ -230,8 +240,7 @@ impl JobLedger {
         if write.may_be_removed || is_discarded || self.may_be_erased(&write.intent.job) {
             return;
         }
-        let job = &self.jobs[&write.intent.job];
-        let (excuse, evidence) = if job.is_erased_in_drill {
+        let (excuse, evidence) = if self.is_erased_in_drill(&write.intent.job) {
             (Excuse::UnnoticedDrill, "a practice restore has erased its job".to_owned())
         } else if is_overtaken {
             (Excuse::DeletedWithCollection, "its collection was deleted before it had a version".to_owned())

@@ -161,9 +161,15 @@ impl Visit {
         self.company.keys().into_iter().filter_map(show).collect()
     }
 
+    /// Whether the device shows no job, or one that it has created itself.
+    fn lacks_job(&self, key: &str) -> bool {
+        let Ok(shown) = self.edge.reader().get(&address(JOBS, key)) else { return true };
+        self.company.books().ledger.has_unsent_creation(&marks_in(shown.view.bytes()))
+    }
+
     async fn write(&self, key: &str, Edit { mark, write }: Edit, base: Option<&ETag>) -> bool {
         let request = WriteRequest { base: base.cloned(), ..write.into() };
-        let lacks_job = self.edge.reader().get(&address(JOBS, key)).is_err();
+        let lacks_job = self.lacks_job(key);
         let written = self.edge.write(address(JOBS, key), request.clone()).await.map(|written| written.change);
         self.company.books().ledger.write(mark).is_blind = lacks_job || written == Ok(DocumentChange::Created);
         tracing::info!(self.name, key, mark, ?request, ?written, "a technician writes");
@@ -312,11 +318,14 @@ impl Visit {
 
     async fn retry(&self, entry: &StrandedChange) {
         for mark in self.marks_with_members(entry).await {
+            let job = self.company.books().ledger.write(mark).intent.job.clone();
+            let lacks_job = self.lacks_job(&job);
             let ledger = &mut self.company.books().ledger;
             let has_met_loss = ledger.has_met_loss(mark);
             let write = ledger.write(mark);
             write.has_detour = true;
             write.is_retried_after_loss |= has_met_loss;
+            write.is_blind |= lacks_job;
         }
         let retried = self.edge.retry_stranded(entry.id).await;
         tracing::info!(self.name, ?entry, ?retried, "a technician retries");

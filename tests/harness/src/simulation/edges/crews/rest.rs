@@ -312,13 +312,13 @@ impl World {
 }
 
 impl Desk {
-    /// What an operator does after a restore. A cluster that is not the home leaves the settings alone.
+    /// What an operator does after a restore. A cluster that is not the home only abandons a restore that it began as the home.
     async fn resume(&self) -> Result<(), client::Error> {
         let client = self.client(OPERATOR);
         client.change_attachment_store(&StoreChange::Resume(true)).await?;
         match self.set_up(&client).await {
             Err(error) if self.company.books().ledger.is_linked && has_kind(&error, ProblemKind::NotWritableHere) => {
-                Ok(())
+                client.end_restore(&collection(JOBS), None).await
             }
             // The former home of the jobs is lost for good, so the operator follows the advice to retire it.
             Err(error) if let Some(lost) = cluster_to_retire(&error) => {

@@ -228,7 +228,7 @@ fn a_save_names_no_cursor_if_its_collection_has_replaced_a_deleted_one() {
             items.id = CollectionId::new(99);
             edge.replica().welcomed(welcome, 0).unwrap();
         }
-        edge.put("a9", json!({"to": "ann", "lines": ["pump"]}));
+        edge.put("a10", json!({"to": "ann", "lines": ["pump"]}));
         let shard = *edge.replica().ready_shards().first().unwrap();
         let push = edge.replica().next_push(shard, usize::MAX).unwrap().unwrap();
         SelectedCreation::in_frame(&push.changes[0]).unwrap().cursor

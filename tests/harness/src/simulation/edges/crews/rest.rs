@@ -233,7 +233,10 @@ impl World {
             let Some(node) = city.leader().and_then(|at| city.machines[at].node()) else {
                 return Some("nobody leads".to_owned());
             };
+            let is_listed = |device: &EdgeMachine| stranded.lock().contains_key(&device.replica.to_string());
+            let unlisted = crew.devices.iter().find(|device| !is_listed(device));
             let unrest = (crew.devices.iter().find_map(|device| difference(company, device, &node)))
+                .or_else(|| unlisted.map(|device| format!("{} has not listed its stranded work", device.replica)))
                 .or_else(|| listed_work(&node))
                 .or_else(|| unexpired_job(company, &node))
                 .or_else(|| crew.terminal.is_busy().then(|| "the office does not finish".to_owned()));

@@ -181,12 +181,6 @@ impl JobLedger {
         for (mark, write) in (0..).zip(&self.writes) {
             let times = outcome.shown.get(&mark).copied().unwrap_or(0);
             let is_present = times > 0 || outcome.candidates.contains(&mark);
-            let has_hour = write.intent.hours.as_ref().is_some_and(|counter| outcome.hours.get(counter) == Some(&1));
-            if has_hour && !is_present && write.is_of_deleted_collection && !write.has_arrived {
-                let evidence = "its transaction has committed, and its collection was deleted before it had a version";
-                self.findings.excuse(Excuse::DeletedWithCollection, self.name(mark), evidence);
-                continue;
-            }
             if times > 1 && outcome.reported_doubles.contains(&write.intent.job) {
                 self.findings.excuse(Excuse::DoubleIsListed, self.name(mark), "a cluster lists its job as repeated");
             } else if times > 1 {

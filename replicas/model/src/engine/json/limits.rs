@@ -80,6 +80,10 @@ pub(super) const WORD_CHARACTERS_MAX: usize = 32;
 pub(super) const CORRECTION_STEPS_MAX: usize = 8;
 /// A replaced word keeps only runs of at least this many characters. The old and the new word share shorter runs by chance.
 pub(super) const KEPT_CHARACTERS_MIN: usize = 5;
+/// Characters around a rebased insertion that must be found again, so that it follows them to another place.
+pub(super) const CONTEXT_CHARACTERS_MIN: usize = 2;
+/// How far a rebased insertion follows the characters around it.
+pub(super) const MOVE_CHARACTERS_MAX: usize = 1_024;
 /// Characters that one change removes one by one. If there are more, the whole Text is replaced.
 pub(super) const CHARACTERS_REMOVED_MAX: usize = 1 << 16;
 /// List items and parts of texts that one change edits one by one. If there are more, the whole list or Text is replaced.

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::difference::text_edits;
+use super::difference::{Edit, gaps, text_edits};
+use super::text::{merge_characters, new_words, with_edits};
 use crate::document;
 use crate::engine::Error;
 use crate::ids::hash_field;
@@ -152,37 +153,58 @@ pub fn merged_by_character(
     present: Map<String, Value>,
     text: &[String],
 ) -> Option<Map<String, Value>> {
-    merged_texts(versions, present, text, super::text::merge_characters)
+    merged_texts(versions, present, text, |_, [seen, wanted, present]| merge_characters(seen, present, wanted))
 }
 
-/// Like [`merged_by_character`], but an inserted word splits no word of `present`.
-pub(crate) fn merged_between_words(
+/// Like [`merged_by_character`], but an insertion stays whole, and follows the characters around it if others have moved them.
+/// `operation` has the splices between the two versions, if they are known.
+pub(crate) fn merged_by_context(
     versions: [&Map<String, Value>; 2],
+    operation: Option<&Value>,
     present: Map<String, Value>,
     text: &[String],
 ) -> Option<Map<String, Value>> {
-    merged_texts(versions, present, text, super::text::merge_between_words)
+    let splices = operation.and_then(|it| Operation::deserialize(it).ok()).map(|it| it.splice).unwrap_or_default();
+    merged_texts(versions, present, text, |path, texts| {
+        let splices = Vec::from_iter(splices.iter().filter(|splice| splice.path == path));
+        // Removals are guessed, as those of others are. If both sides have removed one of two equal words, the guesses agree.
+        let inserts = splices.iter().any(|splice| !splice.insert.is_empty());
+        with_edits(texts, inserts.then(|| edits_of(&splices, texts[0].chars().count())))
+    })
+}
+
+/// The edits that consecutive splices make together. They must fit into a text of this length.
+fn edits_of(splices: &[&TextSplice], length: usize) -> Vec<Edit> {
+    let mut old_positions = Vec::from_iter((0..length).map(Some));
+    for TextSplice { at, remove, insert, .. } in splices {
+        old_positions.splice(*at..at + remove, insert.chars().map(|_| None));
+    }
+    let kept = Vec::from_iter(old_positions.iter().enumerate().filter_map(|(new, old)| Some(((*old)?, new))));
+    let whole = Edit { old: 0..length, new: 0..old_positions.len() };
+    gaps(&whole, &kept).filter(|gap| !gap.old.is_empty() || !gap.new.is_empty()).collect()
 }
 
 /// Whether a text of the second version has a word more often than that of the first.
 pub(crate) fn adds_words(versions: [&Map<String, Value>; 2], text: &[String]) -> bool {
     text.iter().map(|path| document::steps(path)).any(|steps| {
         let [old, new] = versions.map(|fields| text_at(fields, &steps).unwrap_or_default());
-        super::text::new_words(old, new).next().is_some()
+        new_words(old, new).next().is_some()
     })
 }
 
+/// `merge` gets the JSON Pointer of each edited text, and its seen, wanted and present value.
 fn merged_texts(
     [seen, wanted]: [&Map<String, Value>; 2],
     mut present: Map<String, Value>,
     text: &[String],
-    merge: fn(&str, &str, &str) -> String,
+    merge: impl Fn(&str, [&str; 3]) -> String,
 ) -> Option<Map<String, Value>> {
-    for steps in BTreeSet::from_iter(text).into_iter().map(|path| document::steps(path)) {
+    for path in BTreeSet::from_iter(text) {
+        let steps = document::steps(path);
         let [old, new] = [seen, wanted].map(|fields| text_at(fields, &steps));
         if old != new {
             let field = at(&mut present, &steps)?;
-            *field = merge(old?, field.as_str()?, new?).into();
+            *field = merge(path, [old?, new?, field.as_str()?]).into();
         }
     }
     Some(present)
@@ -233,29 +255,64 @@ mod tests {
         assert_eq!(splices("öl and two ropes", "öle and two rope"), [(2, 0, "e".to_owned()), (16, 1, String::new())]);
     }
 
-    #[test]
-    fn an_inserted_word_splits_no_word_of_a_rewritten_text() {
-        let [seen, typed, present] = ["pump-20x pump-16x ", "pump-20x pump-76x pump-16x ", "pump-576x "]
-            .map(|text| Map::from_iter([("body".to_owned(), text.into())]));
-        let merged = merged_between_words([&seen, &typed], present, &["/body".to_owned()]).unwrap();
-        let mut words = Vec::from_iter(merged["body"].as_str().unwrap().split_whitespace());
-        words.sort_unstable();
-        assert_eq!(words, ["pump-576x", "pump-76x"]);
+    /// The `present` text after a splice of `seen`. Unless the splice `is_known`, only its result is.
+    fn rebased([seen, present]: [&str; 2], (at, remove, insert): (usize, usize, &str), is_known: bool) -> String {
+        let [seen, present] = [seen, present].map(|text| Map::from_iter([("body".to_owned(), text.into())]));
+        let text = ["/body".to_owned()];
+        let operation = json!({ "splice": [{ "path": "/body", "at": at, "remove": remove, "insert": insert }] });
+        let typed = spliced(&operation, &text, &seen).unwrap();
+        let merged = merged_by_context([&seen, &typed], is_known.then_some(&operation), present, &text).unwrap();
+        merged["body"].as_str().unwrap().to_owned()
     }
 
     #[test]
-    fn an_inserted_tag_splits_no_tag_of_a_reordered_text() {
-        let tags = |numbers: &[usize]| String::from_iter(numbers.iter().map(|number| format!("<{number}>")));
-        let fields = |numbers: &[usize]| Map::from_iter([("body".to_owned(), tags(numbers).into())]);
-        let seen = [4, 13, 2, 0, 11];
+    fn an_inserted_word_splits_no_word_of_a_rewritten_text() {
+        for is_known in [false, true] {
+            let merged = rebased(["pump-20x pump-16x ", "pump-576x "], (9, 0, "pump-76x "), is_known);
+            let mut words = Vec::from_iter(merged.split_whitespace());
+            words.sort_unstable();
+            assert_eq!(words, ["pump-576x", "pump-76x"]);
+        }
+        assert_eq!(rebased(["pump pump ", "a "], (5, 0, "is "), true), "is a ");
+        assert_eq!(rebased(["called a ", "called called "], (7, 0, "at "), true), "called at called ");
+        assert_eq!(rebased(["pump pump", "valve"], (4, 0, " is"), true), "valve is");
+    }
+
+    /// Inserts the last passage between the others, while another writer rotates them.
+    #[track_caller]
+    fn check_rotations(passages: [&str; 6], is_known: bool) {
+        let [seen @ .., inserted] = passages;
         for (moved, at) in (1..seen.len()).flat_map(|moved| (0..=seen.len()).map(move |at| (moved, at))) {
             let mut present = seen;
             present.rotate_left(moved);
-            let typed = [&seen[..at], &[15], &seen[at..]].concat();
-            let text = ["/body".to_owned()];
-            let merged = merged_between_words([&fields(&seen), &fields(&typed)], fields(&present), &text).unwrap();
-            assert_eq!(merged["body"].as_str().unwrap().replacen("<15>", "", 1), tags(&present), "{merged:?}");
+            let splice = (seen[..at].concat().chars().count(), 0, inserted);
+            let merged = rebased([&seen.concat(), &present.concat()], splice, is_known);
+            let with_passage = |at| [&present[..at], &[inserted], &present[at..]].concat().concat();
+            assert!((0..=seen.len()).any(|at| with_passage(at) == merged), "{merged}");
         }
+    }
+
+    #[test]
+    fn an_insertion_splits_no_passage_of_a_reordered_text() {
+        let tags = ["<4>", "<13>", "<2>", "<0>", "<11>", "<15>"];
+        check_rotations(tags, false);
+        check_rotations(tags, true);
+        check_rotations(["w4", "w13", "w2", "w0", "w11", "w15"], true);
+        check_rotations(["泵已换", "泵盖已开", "阀已换", "泵轴已查", "管已接", "泵壳已洗"], true);
+    }
+
+    /// The search for differences takes this insertion for `3w2` inside the removed passage.
+    #[test]
+    fn an_insertion_stays_whole_beside_a_removed_passage_that_begins_like_it() {
+        assert_eq!(rebased(["w27w9w20", "w27w9"], (5, 0, "w23"), true), "w27w9w23");
+        assert_eq!(rebased(["w27w9w20", "w27w9"], (5, 3, "w23"), true), "w27w9w23");
+    }
+
+    #[test]
+    fn consecutive_splices_are_joined() {
+        let splice = |at, remove, insert: &str| TextSplice { path: String::new(), at, remove, insert: insert.into() };
+        let joined = edits_of(&[&splice(1, 0, "xy"), &splice(2, 2, ""), &splice(4, 0, "z")], 4);
+        assert_eq!(joined, [Edit { old: 1..2, new: 1..2 }, Edit { old: 4..4, new: 4..5 }]);
     }
 
     #[test]

@@ -33,7 +33,7 @@ use self::temporary::Branch;
 #[doc(hidden)]
 pub use self::temporary::{LateMerge, created_by};
 pub use self::temporary::{LateWrite, add_hidden_candidates, decided};
-use super::json::{JsonDocument, LastWrites, as_splices, merged_between_words, spliced, splices_between};
+use super::json::{JsonDocument, LastWrites, as_splices, merged_by_context, spliced, splices_between};
 use super::{Engine, Error, Viewed, Write};
 use crate::document;
 use crate::policy::{Chooser, Conflict};
@@ -125,7 +125,8 @@ pub fn rebase(late: &LateWrite<'_>, present: &Present<'_>, mode: Mode) -> Result
         }
         (Write::Operation(operation), content) => {
             let typed = spliced(operation, present.text, seen)?;
-            let merged = known.and_then(|known| merged_between_words([seen, &typed], known.clone(), present.text));
+            let merged =
+                known.and_then(|known| merged_by_context([seen, &typed], Some(operation), known.clone(), present.text));
             match (merged, content) {
                 (None, _) if mode == Mode::Apply => return Err(cannot_apply("it edits a text that was removed since")),
                 // A resolver would merge whole texts, and so bring back words that only the base has.

@@ -12,7 +12,9 @@ use crate::engine::json::reliance::Deciders;
 use crate::engine::json::replay::annotation::Annotation;
 use crate::engine::json::replay::three_way::{into_fields, set};
 use crate::engine::json::walk::milliseconds;
-use crate::engine::json::{JsonDocument, JsonEngine, OpenQuestion, merged_by_character, splices_between};
+use crate::engine::json::{
+    JsonDocument, JsonEngine, OpenQuestion, merged_by_character, merged_by_context, splices_between,
+};
 use crate::engine::rebase::{LateWrite, Mode, Present, Rebased, rebase};
 use crate::engine::{Author, Basis, Error, MergeDocument as _, Write, WriteContext};
 use crate::ids::{Origin, Writer};
@@ -155,7 +157,11 @@ impl JsonDocument {
     ) -> Result<Rebased, Error> {
         let Edit { before, after, .. } = edit;
         let text = Vec::from_iter(self.settings.text.iter().cloned());
-        let typed_on = |fields: &Fields| merged_by_character([before, after.as_ref()?], fields.clone(), &text);
+        // In an epoch of an earlier release, the copies must equal those of that release.
+        let typed_on = |fields: &Fields| match self.has_recorded_times() {
+            true => merged_by_context([before, after.as_ref()?], None, fields.clone(), &text),
+            false => merged_by_character([before, after.as_ref()?], fields.clone(), &text),
+        };
         let write = after.clone().map_or(Write::Delete, Write::Put);
         let Some(present) = present else { return Ok(write.into()) };
         if edit.is_typed

@@ -3,6 +3,7 @@
 //! and the other one is reported. As in a list, an edit wins over a removal.
 
 mod lines;
+mod rebased;
 mod words;
 
 #[cfg(test)]
@@ -12,9 +13,10 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use self::lines::{Added, Fate, Side};
+pub(super) use self::rebased::with_edits;
 pub(super) use self::words::new_words;
 use super::difference::{Edit, edits, text_edits};
-use super::limits::{COLLISIONS_MAX, WORD_CHARACTERS_MAX};
+use super::limits::COLLISIONS_MAX;
 
 #[derive(Debug, Default)]
 pub(super) struct Merged {
@@ -159,82 +161,22 @@ pub(super) fn without_other_lines([before, after]: &[String; 2], present: &str) 
 
 /// Merges as Automerge would: all insertions stay, and all removals count.
 pub(super) fn merge_characters(base: &str, earlier: &str, later: &str) -> String {
-    merge_edits(base, [earlier, later], Insertions::Anywhere)
-}
-
-/// Like [`merge_characters`]. But the edits of `earlier` are only a guess, so a word of `later` is never put inside one of its words.
-pub(super) fn merge_between_words(base: &str, earlier: &str, later: &str) -> String {
-    merge_edits(base, [earlier, later], Insertions::BetweenWords)
-}
-
-/// Where a word may go that one side has inserted into a passage which the other side has replaced.
-#[derive(Clone, Copy)]
-enum Insertions {
-    Anywhere,
-    BetweenWords,
-}
-
-fn merge_edits(base: &str, sides: [&str; 2], insertions: Insertions) -> String {
     let base = Vec::from_iter(base.chars());
-    let sides = sides.map(|text| Vec::from_iter(text.chars()));
+    let sides = [earlier, later].map(|text| Vec::from_iter(text.chars()));
     let mut all = Vec::new();
     for side in &sides {
-        let mut edits = text_edits(&base, side);
-        if let Insertions::BetweenWords = insertions {
-            align_with_symbols(&mut edits, side);
-        }
-        all.extend(edits.into_iter().map(|edit| (edit.old, &side[edit.new])));
+        all.extend(text_edits(&base, side).into_iter().map(|edit| (edit.old, &side[edit.new])));
     }
     all.sort_by_key(|(old, _)| (old.start, old.end));
-    let mut text = Vec::new();
+    let mut text = String::new();
     let mut done = 0;
     for (old, new) in all {
         text.extend(&base[done..done.max(old.start)]);
-        let at = match insertions {
-            Insertions::BetweenWords if old.is_empty() && old.start < done => {
-                place_after_replacement(&text, base.get(done), [&base[..old.start], new, &base[old.start..]])
-            }
-            Insertions::BetweenWords | Insertions::Anywhere => text.len(),
-        };
-        text.splice(at..at, new.iter().copied());
+        text.extend(new);
         done = done.max(old.end);
     }
-    text.iter().chain(&base[done..]).collect()
-}
-
-/// Whether neither side of a position is a letter, a digit or white space. In markup, this is what separates words.
-fn is_between_symbols(left: Option<&char>, right: Option<&char>) -> bool {
-    [left, right].into_iter().flatten().all(|symbol| !symbol.is_alphanumeric() && !symbol.is_whitespace())
-}
-
-/// A search finds `<b>` before `<i>` as `b><`, which has the same effect only until others edit `<i>`. Moves such insertions back.
-fn align_with_symbols(edits: &mut [Edit], side: &[char]) {
-    let is_cut = |at: usize| is_between_symbols(side[..at].last(), side.get(at));
-    let mut kept_from = 0;
-    for edit in edits {
-        let Range { start, end } = edit.new;
-        let room = if edit.old.is_empty() { WORD_CHARACTERS_MAX.min(start.saturating_sub(kept_from)) } else { 0 };
-        let mut steps = (0..=room).take_while(|step| *step == 0 || side[start - step] == side[end - step]);
-        if let Some(step) = steps.find(|step| is_cut(start - step) && is_cut(end - step)) {
-            *edit = Edit { old: edit.old.start - step..edit.old.end - step, new: start - step..end - step };
-        }
-        kept_from = edit.new.end + 1;
-    }
-}
-
-/// The position for an insertion into a passage that the other side has replaced. `text` ends with the replacement, and `next` follows it.
-/// An insertion that was made between words goes between words.
-fn place_after_replacement(text: &[char], next: Option<&char>, [before, inserted, after]: [&[char]; 3]) -> usize {
-    let end = text.len();
-    if inserted.last().is_some_and(|last| last.is_whitespace()) && next.is_some_and(|next| !next.is_whitespace()) {
-        text.iter().rposition(|letter| letter.is_whitespace()).map_or(0, |space| space + 1)
-    } else if is_between_symbols(before.last(), inserted.first()) && is_between_symbols(inserted.last(), after.first())
-    {
-        let mut places = (end.saturating_sub(WORD_CHARACTERS_MAX)..=end).rev();
-        places.find(|at| is_between_symbols(text[..*at].last(), text.get(*at).or(next))).unwrap_or(end)
-    } else {
-        end
-    }
+    text.extend(&base[done..]);
+    text
 }
 
 /// Whether two texts have the same lines with the same words, in any order.

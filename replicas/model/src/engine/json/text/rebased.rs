@@ -1,0 +1,138 @@
+//! Carries typed edits over to a text that others have edited. The edits of others are only a guess, made by a search for differences.
+//!
+//! That search cannot describe a move, and it matches some characters by chance. So an insertion near a guessed removal goes next to the
+//! characters that its writer saw around it. In any case, a word or a tag stays out of the words and tags of others.
+
+use std::cmp::Reverse;
+use std::ops::{Range, RangeInclusive};
+
+use crate::engine::json::difference::{Edit, kept, text_edits};
+use crate::engine::json::limits::{CONTEXT_CHARACTERS_MIN, MOVE_CHARACTERS_MAX, WORD_CHARACTERS_MAX};
+
+/// `present` with the edits that have turned `base` into `typed`. If these are not `known`, a search finds them too.
+pub(in crate::engine::json) fn with_edits([base, typed, present]: [&str; 3], known: Option<Vec<Edit>>) -> String {
+    let [base, typed, present] = [base, typed, present].map(|text| Vec::from_iter(text.chars()));
+    let own = known.unwrap_or_else(|| guessed_edits(&base, &typed));
+    let texts = Texts { base: &base, present: &present, others: guessed_edits(&base, &present) };
+    let mut is_removed = vec![false; present.len()];
+    for (old, new) in kept(&texts.others, base.len()) {
+        let edit = own.get(own.partition_point(|edit| edit.old.end <= old));
+        is_removed[new] = edit.is_some_and(|edit| edit.old.contains(&old));
+    }
+    let inserted = own.iter().filter(|edit| !edit.new.is_empty()).map(|edit| (&edit.old, &typed[edit.new.clone()]));
+    let mut insertions = Vec::from_iter(inserted.map(|(old, new)| (texts.place_of(old, new), new)));
+    insertions.sort_by_key(|(place, _)| *place);
+    let remaining = |range: Range<usize>| range.filter(|at| !is_removed[*at]).map(|at| present[at]);
+    let mut merged = String::new();
+    let mut done = 0;
+    for (place, inserted) in insertions {
+        merged.extend(remaining(done..place));
+        merged.extend(inserted);
+        done = place;
+    }
+    merged.extend(remaining(done..present.len()));
+    merged
+}
+
+/// A search finds `<b>` before `<i>` as `b><`, which has the same effect only until others edit `<i>`. Such insertions are moved back.
+fn guessed_edits(old: &[char], new: &[char]) -> Vec<Edit> {
+    let is_cut = |at: usize| Boundary::Symbols.is_at(new, at);
+    let mut edits = text_edits(old, new);
+    let mut kept_from = 0;
+    for edit in &mut edits {
+        let Range { start, end } = edit.new;
+        let room = if edit.old.is_empty() { WORD_CHARACTERS_MAX.min(start.saturating_sub(kept_from)) } else { 0 };
+        let mut steps = (0..=room).take_while(|step| *step == 0 || new[start - step] == new[end - step]);
+        if let Some(step) = steps.find(|step| is_cut(start - step) && is_cut(end - step)) {
+            *edit = Edit { old: edit.old.start - step..edit.old.end - step, new: start - step..end - step };
+        }
+        kept_from = edit.new.end + 1;
+    }
+    edits
+}
+
+/// The kind of position at which an insertion splits nothing.
+#[derive(Clone, Copy)]
+enum Boundary {
+    /// For words that end with white space.
+    WordStart,
+    /// For words that begin with white space.
+    WordEnd,
+    /// Neither side is a letter, a digit or white space. In markup, this separates words.
+    Symbols,
+    Any,
+}
+
+impl Boundary {
+    fn of(base: &[char], at: usize, inserted: &[char]) -> Self {
+        let kind = match inserted {
+            [.., last] if last.is_whitespace() => Self::WordStart,
+            [first, ..] if first.is_whitespace() => Self::WordEnd,
+            _ => Self::Symbols,
+        };
+        let has_ends = kind.is_at(inserted, 0) && kind.is_at(inserted, inserted.len());
+        if has_ends && kind.is_at(base, at) { kind } else { Self::Any }
+    }
+
+    fn is_at(self, text: &[char], at: usize) -> bool {
+        let [left, right] = [text[..at].last(), text.get(at)];
+        match self {
+            Self::WordStart => left.is_none_or(|left| left.is_whitespace()),
+            Self::WordEnd => right.is_none_or(|right| right.is_whitespace()),
+            Self::Symbols => left.into_iter().chain(right).all(|it| !it.is_alphanumeric() && !it.is_whitespace()),
+            Self::Any => true,
+        }
+    }
+}
+
+struct Texts<'t> {
+    base: &'t [char],
+    present: &'t [char],
+    /// The edits that turn `base` into `present`.
+    others: Vec<Edit>,
+}
+
+impl Texts<'_> {
+    /// The position in the present text for the characters that replace a range of the base.
+    fn place_of(&self, old: &Range<usize>, inserted: &[char]) -> usize {
+        let at = old.start;
+        let earlier = self.others.partition_point(|edit| (edit.old.start, edit.old.end) <= (at, old.end));
+        let guess = self.others[..earlier].last().map_or(at, |last| last.new.end + at.saturating_sub(last.old.end));
+        let first_near = self.others.partition_point(|edit| edit.old.end + WORD_CHARACTERS_MAX < at);
+        let mut near = self.others[first_near..].iter().take_while(|edit| edit.old.start <= at + WORD_CHARACTERS_MAX);
+        let boundary = Boundary::of(self.base, at, inserted);
+        let fits = |place: &usize| boundary.is_at(self.present, *place);
+        if fits(&guess) && near.all(|edit| edit.old.is_empty()) {
+            return guess;
+        }
+        let by_context = self.place_by_context(at, around(self.present, guess).filter(fits));
+        by_context.or_else(|| (guess.saturating_sub(WORD_CHARACTERS_MAX)..=guess).rev().find(fits)).unwrap_or(guess)
+    }
+
+    /// The one of these present positions that has the most of the characters around a position of the base. `None` if these
+    /// characters are too few, or also occur elsewhere.
+    fn place_by_context(&self, at: usize, places: impl Iterator<Item = usize>) -> Option<usize> {
+        let Self { base, present, .. } = *self;
+        let shared_with = |text: &[char], place: usize| {
+            let before = base[..at].iter().rev().zip(text[..place].iter().rev());
+            let after = base[at..].iter().zip(&text[place..]);
+            [equal_pairs(before), equal_pairs(after)]
+        };
+        let mut places = Vec::from_iter(places.map(|place| (shared_with(present, place), place)));
+        places.sort_by_key(|([before, after], _)| Reverse(before + after));
+        let (&([before, after], place), others) = places.split_first()?;
+        let in_base = around(base, at).filter(|other| *other != at).map(|other| shared_with(base, other));
+        let mut rivals = others.iter().map(|(shared, _)| *shared).chain(in_base);
+        let is_unique = rivals.all(|[rival_before, rival_after]| rival_before < before || rival_after < after);
+        (is_unique && before + after >= CONTEXT_CHARACTERS_MIN).then_some(place)
+    }
+}
+
+fn around(text: &[char], centre: usize) -> RangeInclusive<usize> {
+    centre.saturating_sub(MOVE_CHARACTERS_MAX)..=text.len().min(centre + MOVE_CHARACTERS_MAX)
+}
+
+/// How many of the first pairs are equal, up to the length of a long word.
+fn equal_pairs<'t>(pairs: impl Iterator<Item = (&'t char, &'t char)>) -> usize {
+    pairs.take(WORD_CHARACTERS_MAX).take_while(|(one, other)| one == other).count()
+}

@@ -13,6 +13,7 @@ use skerry_host::api::Services;
 use skerry_host::documents::sweep::Retention;
 use skerry_host::messages::link::LinkRequest;
 use skerry_host::shard::catalog::CatalogStep;
+use skerry_host::shard::catalog::links::{LinkStep, OwnCluster};
 use skerry_host::shard::keys::copies::CopyKind;
 use skerry_host::shard::keys::decided::{Decider, WorkOutcome};
 use skerry_host::shard::keys::erasure::ErasureScope;
@@ -26,7 +27,7 @@ use skerry_model::index::IndexDefinition;
 use skerry_model::policy::Policy;
 use skerry_model::request::Address;
 use skerry_model::transaction::{Action, Transaction};
-use skerry_model::{ClusterId, Nonce};
+use skerry_model::{ClusterId, Nonce, Secret};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 use skerry_tests::shows_text;
 use skerry_tests::simulation::faults::Flaw;
@@ -68,6 +69,13 @@ pub(super) async fn create_collection(services: Services) {
         local: false,
     };
     services.node.change_catalog(step).await.unwrap();
+}
+
+/// Makes the cluster share its collections, although no other cluster has joined yet.
+pub(super) async fn begin_links(Services { node, .. }: Services) {
+    let secret = Secret::new(Nonce::from_bytes([1; 16]));
+    let own = OwnCluster { cluster: node.peers().founding().cluster, timeline: node.timeline(), secret };
+    node.change_catalog(CatalogStep::Links(LinkStep::Begin(own))).await.unwrap();
 }
 
 async fn delete_collection(services: Services) {
@@ -228,4 +236,15 @@ fn the_status_names_what_an_erasure_of_the_history_leaves() {
     call(&mut world, |services| async move { services.documents.write(ann(), put(json!({})).into()).await }).unwrap();
     erase(&mut world, ErasureScope::History);
     check_removal(world, &[CopyKind::RefusedWork, CopyKind::Stranded, CopyKind::Suspect]);
+}
+
+#[test]
+fn the_note_of_a_duplicate_is_deleted_with_its_collection() {
+    let mut world = with_all_copies();
+    call(&mut world, begin_links);
+    world.pass(5 * SECOND).unwrap();
+    assert!(holders(&world).contains(&Some(CopyKind::Suspect)));
+    call(&mut world, delete_collection);
+    world.pass(5 * SECOND).unwrap();
+    assert!(!holders(&world).contains(&Some(CopyKind::Suspect)));
 }

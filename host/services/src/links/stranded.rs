@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use skerry_model::Nonce;
 use skerry_model::problem::Problem;
-use skerry_model::{ClusterId, Nonce};
+use skerry_store::OrderedStore;
 use tokio::time::sleep;
 
 use super::LinkService;
@@ -12,6 +13,7 @@ use super::limits::{LINK_POLL, STRANDED_PAGE_BYTES_MAX};
 use crate::evaluate::storage_problem;
 use crate::messages::link::LinkRequest;
 use crate::node::Shard;
+use crate::shard::catalog::Catalog;
 use crate::shard::keys::stranded::{self, StrandedDocument};
 use crate::shard::keys::suspect;
 use crate::shard::read;
@@ -77,36 +79,29 @@ impl LinkService {
         self.node.shards().iter().map(|shard| stranded::tally(&shard.state.store())).sum()
     }
 
-    /// Lists the duplicates whose claimants are removed, while this node leads the shard. Runs until the node stops.
+    /// Lists the duplicates whose claimants are removed, and forgets those in deleted collections, while this node leads the shard.
+    /// Runs until the node stops.
     pub async fn list_suspects(self, shard: Arc<Shard>) {
         self.until_linked().await;
         let mut progress = shard.state.watch();
         loop {
             sleep(LINK_POLL).await;
             progress.mark_unchanged();
-            let (catalog, mut is_done) = (shard.state.catalog(), true);
-            for (claimant, _) in catalog.links.members.iter().filter(|(_, member)| !member.is_linked()) {
-                if let Err(problem) = self.list_suspects_of(&shard, *claimant).await {
-                    tracing::debug!(shard = %shard.id, %problem, "duplicates were not listed; trying again");
-                    is_done = false;
+            match self.end_suspects(&shard).await {
+                // A new suspect, a removal, a deletion and a new leader each come with an entry of the log.
+                Ok(()) => drop(progress.changed().await),
+                Err(problem) => {
+                    tracing::debug!(shard = %shard.id, %problem, "duplicates were not listed; trying again")
                 }
-            }
-            // A new suspect, a removal and a new leader each come with an entry of the log.
-            if is_done {
-                drop(progress.changed().await);
             }
         }
     }
 
-    async fn list_suspects_of(&self, shard: &Arc<Shard>, claimant: ClusterId) -> Result<(), Problem> {
+    async fn end_suspects(&self, shard: &Arc<Shard>) -> Result<(), Problem> {
         while shard.raft.is_leader() {
-            let (rows, catalog, mut notes) = (shard.state.store(), shard.state.catalog(), Vec::new());
-            for (id, entry) in self.read_aside(move || suspect::first(&rows, claimant)).await? {
-                match catalog.collection_by_id(id.0) {
-                    Some(_) => notes.extend([LinkNote::Strand(entry), LinkNote::SuspectListed(claimant, id)]),
-                    None => notes.push(LinkNote::Suspect(claimant, id, None)),
-                }
-            }
+            let catalog = shard.state.catalog();
+            let rows = shard.state.store();
+            let notes = self.read_aside(move || notes_for_suspects(&rows, &catalog)).await?;
             if notes.is_empty() {
                 break;
             }
@@ -125,4 +120,20 @@ impl LinkService {
         }
         Ok(None)
     }
+}
+
+/// The notes that end the first suspects for which no cancellation will come.
+fn notes_for_suspects(rows: &dyn OrderedStore, catalog: &Catalog) -> Result<Vec<LinkNote>, read::Error> {
+    let deleted = suspect::of_deleted_collection(rows, catalog)?;
+    if !deleted.is_empty() {
+        return Ok(deleted.into_iter().map(|(claimant, id)| LinkNote::Suspect(claimant, id, None)).collect());
+    }
+    for (&claimant, _) in catalog.links.members.iter().filter(|(_, member)| !member.is_linked()) {
+        let found = suspect::first(rows, claimant)?;
+        if !found.is_empty() {
+            let list = |(id, entry)| [LinkNote::Strand(entry), LinkNote::SuspectListed(claimant, id)];
+            return Ok(found.into_iter().flat_map(list).collect());
+        }
+    }
+    Ok(Vec::new())
 }

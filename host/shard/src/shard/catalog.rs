@@ -394,6 +394,11 @@ impl Catalog {
         self.collections.get_key_value(self.names.0.get_or_init(index).get(&id)?)
     }
 
+    /// Whether this catalog has had a collection and has deleted it. A collection that a later version creates does not count.
+    pub(crate) fn has_deleted(&self, id: CollectionId) -> bool {
+        u64::from(id.get()) <= self.version.get() && self.collection_by_id(id).is_none()
+    }
+
     /// `None` if the document's collection is deleted.
     #[doc(hidden)]
     #[must_use]

@@ -10,7 +10,7 @@ use strum::VariantArray;
 use super::answer::StoredAnswer;
 use super::refused::ListedWork;
 use super::stranded::StrandedDocument;
-use super::{RowKind, Unreadable, answer, decision, suspect};
+use super::{RowKind, answer, decision, suspect};
 use crate::shard::DocumentId;
 use crate::shard::limits::{COPIES_STEP, COPIES_STEP_BYTES};
 use crate::shard::read::Error;
@@ -154,7 +154,7 @@ impl CopyKind {
             Self::RefusedWork => (true, AtOnce, WORK, WORK, true),
             Self::DiscardedWork => (true, AtOnce, AtOnce, BeforeScrub, false),
             Self::Stranded => (true, AtOnce, STRANDED, STRANDED, true),
-            Self::Suspect => (true, AtOnce, SUSPECT, SUSPECT, true),
+            Self::Suspect => (true, AtOnce, SUSPECT, BeforeScrub, true),
             Self::File => (false, InStore, InStore, InStore, false),
         };
         CopyTraits { is_detached, on_erasure, on_history_erasure, on_collection_deleted, keeps_files }
@@ -248,15 +248,10 @@ fn decode(key: &[u8], row: &[u8]) -> Result<Option<DetachedCopy>, Error> {
             Some(of_stranded(CopyId::Stranded(listed.id()), listed))
         }
         CopyKind::Suspect => {
-            let (document, listed) = suspect::decode(row)?;
-            Some(of_stranded(CopyId::Suspect { claimant: claimant(key)?, document }, listed))
+            let (claimant, document) = suspect::decode_key(key)?;
+            Some(of_stranded(CopyId::Suspect { claimant, document }, suspect::decode(row)?.1))
         }
     })
-}
-
-fn claimant(key: &[u8]) -> Result<ClusterId, Unreadable> {
-    let bytes = key.get(1..).and_then(<[u8]>::first_chunk);
-    bytes.map(|bytes| ClusterId::from_bytes(*bytes)).ok_or_else(|| super::malformed("suspect document", key))
 }
 
 fn of_answer(id: CopyId, Answer { scn, documents, timeline: _ }: Answer) -> DetachedCopy {

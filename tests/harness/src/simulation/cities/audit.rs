@@ -54,13 +54,12 @@ impl Cities {
         self.world.check_alerts()
     }
 
-    /// A suspect that stayed would be listed without reason when its claimant is removed one day, unless its collection is deleted.
+    /// A suspect that stayed would be listed without reason when its claimant is removed one day.
     fn check_no_suspects(&self) -> Result<(), String> {
         for node in self.world.cities().filter_map(|city| city.machines[city.leader()?].node()) {
             for (shard, claimant) in node.shards().iter().flat_map(|shard| self.ids.iter().map(move |id| (shard, id))) {
                 let found = suspect::first(&shard.state.store(), *claimant).map_err(|error| error.to_string())?;
-                let catalog = shard.state.catalog();
-                if let Some((_, entry)) = found.iter().find(|(id, _)| catalog.collection_by_id(id.0).is_some()) {
+                if let Some((_, entry)) = found.first() {
                     return Err(format!("a duplicate in {} is neither cancelled nor listed", entry.at));
                 }
             }

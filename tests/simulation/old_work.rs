@@ -15,7 +15,7 @@ use skerry_model::problem::Problem;
 use skerry_tests::simulation::faults::Flaw;
 use skerry_tests::simulation::{Setup, World};
 
-use super::copies::{ann, create_collection, put, view};
+use super::copies::{ann, begin_links, create_collection, put, view};
 
 const SOON: Duration = Duration::from_secs(10);
 
@@ -68,4 +68,20 @@ fn old_work_adds_a_new_file_but_brings_no_removed_one_back() {
     let (removed, new) = world.call(0, SOON, story).unwrap().unwrap();
     assert!(removed.unwrap_err().detail.contains("it names a removed file"));
     assert_eq!(new, Ok(()));
+}
+
+/// A linked cluster may have had the file in a version that the writer must not read.
+#[test]
+fn old_work_adds_no_unknown_file_to_a_shared_document() {
+    let mut world = World::new(&Setup::small(1, 1, Flaw::None));
+    world.start_all();
+    world.found().unwrap();
+    let story = |services: Services| async move {
+        begin_links(services.clone()).await;
+        create_collection(services.clone()).await;
+        services.documents.write(ann(), put(json!({})).into()).await.unwrap();
+        apply(&services, 1, json!({ "photo": file('a') })).await
+    };
+    let refused = world.call(0, SOON, story).unwrap().unwrap().unwrap_err();
+    assert!(refused.detail.contains("has not uploaded to this cluster"), "{refused}");
 }

@@ -391,10 +391,12 @@ pub fn check_applied_files(
     let write = NamingWrite { rows, working: &working, own: Some(OwnChanges::Of(&edge)) };
     let checked = WriteRights::new(&authority, context, collection).check_added_files(write, added);
     let reason = match checked {
-        // Uploads from before format 17 have no suppliers, so the names in work of that time would stay unproven.
-        Ok(UnprovenNames(names)) if names.is_empty() || listed.writer_rights.is_none() => return Ok(()),
-        // The applier's write would open the file, whoever supplies it.
-        Ok(_) => format!("it names a file that {} has not uploaded to this cluster yet", listed.writer),
+        Ok(UnprovenNames(names)) if names.is_empty() => return Ok(()),
+        // The applier's write would open the file, whoever supplies it. Uploads from before format 17 name no supplier.
+        Ok(_) => format!(
+            "it names a file that {} has not uploaded to this cluster yet, or only before the upgrade from 0.4.0",
+            listed.writer
+        ),
         Err(problem) if problem.kind == ProblemKind::NotAllowed => {
             let could = if listed.writer_rights.is_some() { "could not" } else { "may not have been able to" };
             format!("it names a removed file that {} {could} read", listed.writer)

@@ -5,6 +5,9 @@
 //! that this node is the whole group and that a new timeline begins. Then the whole log counts as committed, and the
 //! node applies it when it starts.
 //!
+//! Only one kind of entry is dropped. A leader of shard 0 that was cut off may have logged a catalog step that another shard contradicts.
+//! That step was never committed, and neither was any entry after it.
+//!
 //! Invariants: the new timeline is on the disk before any shard is written, and the node does not start on the folder
 //! until every shard is done. So the next recovery finishes one that was interrupted.
 
@@ -66,8 +69,8 @@ pub enum Error {
     #[error("node {node} is no member of the cluster, according to its own folder: recover another survivor")]
     NoMember { node: NodeId },
     #[error(
-        "shards 0 and {shard} of the data folder differ in step {version} of the catalog, so its shard 0 was cut off from \
-         the cluster: recover another survivor"
+        "shards 0 and {shard} of the data folder have committed different steps {version} of the catalog, so the cluster has \
+         run on older copies of data folders: recover another survivor"
     )]
     Disagree { shard: ShardId, version: CatalogVersion },
     #[error("shard {shard} of the data folder has reached the highest possible term: recover another survivor")]
@@ -254,6 +257,7 @@ impl StoppedNode {
         if let Some(applied) = shard.applied {
             log.reach(applied).await?;
         }
+        log.cut_after(shard.reached.last).await?;
         if let Some(Ending { vote, entries }) = ending {
             log.save_vote(vote).await?;
             log.blocking_append(entries.iter().cloned()).await.map_err(io::Error::other)?;
@@ -270,11 +274,14 @@ impl StoppedNode {
         let identity = identities.own()?.ok_or(Error::NoCluster)?;
         let founding = identity.founding.as_ref().ok_or(Error::NoCluster)?;
         let (cluster, timeline) = (founding.cluster, founding.timeline);
-        let shards = (0..founding.shards).map(|number| self.shard(ShardId::new(number)));
-        Ok(Survivor { cluster, timeline, shards: shards.collect::<Result<_, _>>()?, identity })
+        let others = (1..founding.shards).map(|number| self.shard(ShardId::new(number), &[]));
+        let mut shards = others.collect::<Result<Vec<_>, _>>()?;
+        shards.insert(0, self.shard(ShardId::new(0), &shards)?);
+        Ok(Survivor { cluster, timeline, shards, identity })
     }
 
-    fn shard(&self, id: ShardId) -> Result<Shard, Error> {
+    /// Reads a shard up to its first uncommitted catalog step that the `others` contradict. They get only committed steps.
+    fn shard(&self, id: ShardId, others: &[Shard]) -> Result<Shard, Error> {
         let (mut rows, mut steps, mut credentials) = (OwnRows::default(), Vec::new(), Credentials::default());
         if let Some(keyspace) = snapshot::current_rows(&*self.state, id)? {
             rows = OwnRows::read(&*keyspace)?;
@@ -284,8 +291,15 @@ impl StoppedNode {
         let applied = rows.header.applied;
         let mut reached = LogEnd::of(rows, steps, credentials);
         let start = applied.map_or(0, |applied| applied.index + 1);
-        log_store::follow(&*self.log, id, start, |entry: Entry| reached.take(entry))?;
         let held = log_store::inspect(&*self.log, id, u64::MAX)?;
+        let mut is_replaced = false;
+        log_store::follow(&*self.log, id, start, |entry: Entry| {
+            let is_committed = held.committed.is_some_and(|committed| entry.log_id.index <= committed.index);
+            for other in others.iter().filter(|_| !is_committed) {
+                is_replaced = is_replaced || reached.is_contradicted(&entry, &other.reached)?;
+            }
+            if is_replaced { Ok(()) } else { reached.take(entry) }
+        })?;
         Ok(Shard { id, vote: held.vote, committed: held.committed, applied, reached })
     }
 }

@@ -53,7 +53,8 @@ pub(super) fn torn_transactions(
             search.look_before_log(&*rows, first, catalog)?;
         }
         log_store::follow(log, shard.id, first, |entry: Entry| {
-            if let EntryPayload::Normal(command) = entry.payload
+            if shard.reached.last.is_some_and(|last| entry.log_id.index <= last.index)
+                && let EntryPayload::Normal(command) = entry.payload
                 && let Effect::Changes(changes) = Record::decode(&command)?.effect
             {
                 changes.iter().for_each(|change| search.look(change, catalog));

@@ -49,6 +49,19 @@ impl LogEnd {
         }
     }
 
+    /// Whether the next log entry has a catalog step in whose place the `other` shard has another one.
+    ///
+    /// # Errors
+    /// When its record cannot be read.
+    pub(super) fn is_contradicted(&self, entry: &Entry, other: &Self) -> Result<bool, Error> {
+        let next = self.catalog.version.next();
+        let (EntryPayload::Normal(command), Some(known)) = (&entry.payload, other.steps.get(&next)) else {
+            return Ok(false);
+        };
+        let change = LogRecord::decode(command)?.effect.catalog_change();
+        Ok(change.is_some_and(|(version, step)| version == next && step != *known))
+    }
+
     /// Applies the next log entry.
     ///
     /// # Errors

@@ -247,6 +247,26 @@ async fn steps_that_only_another_shard_has_are_kept() {
     assert_eq!(shards[1].reached.catalog.version.get(), 2, "its leader carries the others there");
 }
 
+/// The node has led shard 0 while it was cut off. Another leader has committed another step, which shard 1 has got.
+#[tokio::test]
+async fn a_step_that_another_shard_contradicts_is_dropped_with_all_later_entries() {
+    for commits in 0.. {
+        let replaced = [step(1, create("items")), step(2, create("lost")), token(1, "lost", "admin").1];
+        let disk = survivor([&replaced, &[step(1, create("items")), step(2, create("tools"))]]).await;
+        assert_eq!(folder(&disk).report().unwrap().shards[0].last, Some(LogPosition { term: 4, index: 2 }));
+        let log = Arc::new(Failing { log: disk.log(), left: AtomicUsize::new(commits) });
+        let first = recover(&StoppedNode::on(log, Arc::new(disk.state()), Mode::Inline).unwrap()).await;
+        disk.crash();
+        assert_eq!(recover(&folder(&disk)).await.unwrap().access.tokens, []);
+        check_recovered(&disk);
+        let catalog = folder(&disk).shard(ShardId::new(0), &[]).unwrap().reached.catalog;
+        assert_eq!(Vec::from_iter(catalog.collections().map(|(name, _)| name.as_str())), ["items", "tools"]);
+        if first.is_ok() {
+            return;
+        }
+    }
+}
+
 fn token(number: u8, name: &str, right: &str) -> (TokenId, Effect) {
     let id = TokenId::from_bytes([number; 8]);
     let token = StoredToken {
@@ -302,17 +322,18 @@ fn check_refused(recovered: Result<Recovered, Error>, disk: &Disk, before: &[Row
 
 #[tokio::test]
 async fn folders_that_must_not_be_recovered_are_refused() {
-    let others = [step(1, create("items"))];
-    let tools = [step(1, create("tools"))];
-    let gone = [step(1, CatalogStep::Members(MemberStep::Remove(NodeId::new(1))))];
-    for (effects, expected) in [
-        ([&others[..], &tools[..]], "shards 0 and 1 of the data folder differ in step 1"),
-        ([&gone[..], &[]], "node 1 is no member"),
-    ] {
-        let disk = survivor(effects).await;
-        let before = rows(&disk);
-        check_refused(recover(&folder(&disk)).await, &disk, &before, expected);
-    }
+    let disk = survivor([&[step(1, create("items"))], &[step(1, create("tools"))]]).await;
+    let StoppedNode { log, writer, .. } = folder(&disk);
+    let mut log: LogStore = LogStore::open(ShardId::new(0), log, writer).unwrap();
+    log.save_committed(Some(id(4, 2))).await.unwrap();
+    log.save_vote(&Vote::new(7, NodeId::new(2))).await.unwrap();
+    let before = rows(&disk);
+    check_refused(recover(&folder(&disk)).await, &disk, &before, "shards 0 and 1 of the data folder have committed");
+
+    let disk = survivor([&[step(1, CatalogStep::Members(MemberStep::Remove(NodeId::new(1))))], &[]]).await;
+    let before = rows(&disk);
+    check_refused(recover(&folder(&disk)).await, &disk, &before, "node 1 is no member");
+
     let disk = survivor([&[], &[]]).await;
     let before = rows(&disk);
     let other = folder(&disk)

@@ -26,6 +26,8 @@ mod rejoin;
 #[cfg(test)]
 mod replicas;
 #[cfg(test)]
+mod restores;
+#[cfg(test)]
 mod revisions;
 #[cfg(test)]
 mod sales;

@@ -126,6 +126,10 @@ impl Core {
     /// # Errors
     /// The refusal that the client would get.
     pub fn write_on(&mut self, at: &Address, write: Write, base: Option<ETag>) -> Result<(), Problem> {
+        self.write_as(&Authority::operator(), at, &WriteRequest { base, ..WriteRequest::new(write) })
+    }
+
+    fn write_as(&mut self, authority: &Authority, at: &Address, request: &WriteRequest) -> Result<(), Problem> {
         let context = self.context();
         let number = shard_of(&at.collection, &at.key, self.count());
         let shard = &mut self.shards[usize::from(number.get())];
@@ -136,9 +140,8 @@ impl Core {
             batch.put(fold::key(collection.id, &at.key), fold::encode(&fold));
             shard.rows.commit(batch).expect("simulated storage works");
         }
-        let request = WriteRequest { base, ..WriteRequest::new(write) };
         let mut evaluated =
-            evaluate_writes_within(&*shard.rows, &context, collection, subject, &[(&request, &Authority::operator())]);
+            evaluate_writes_within(&*shard.rows, &context, collection, subject, &[(request, authority)]);
         if let Some(effect) = evaluated.effect {
             let documents =
                 Documents { catalog: context.catalog.version, documents: vec![effect], push: None, notes: Vec::new() };

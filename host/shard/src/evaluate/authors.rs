@@ -15,6 +15,7 @@ use skerry_model::policy::EngineKind;
 use skerry_model::{Origin, Writer, cbor};
 
 use super::Context;
+use super::rights::WriteRights;
 use crate::shard::catalog::Collection;
 
 impl Context {
@@ -24,6 +25,14 @@ impl Context {
             true => Cow::Owned(Author { origin: Origin::core().into(), ..self.core }),
             false => Cow::Borrowed(&self.core),
         }
+    }
+}
+
+impl<'a> WriteRights<'a> {
+    /// The core, as the author of a write with these rights.
+    pub(super) fn author(self) -> Cow<'a, Author> {
+        let core = self.context.core_in(self.collection);
+        if self.checks.restore.is_some() { Cow::Owned(core.into_owned().restoring()) } else { core }
     }
 }
 

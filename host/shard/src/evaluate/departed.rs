@@ -1,5 +1,5 @@
-//! Judges the [creations of edges with selectors](skerry_channel::creation). If the core had the document before, the write is the save
-//! of a form whose document has left the edge. It has no base, so a merge would double its lists and texts.
+//! Judges the creations of edges that may be the save of an old form. Its document has [left the selectors](skerry_channel::creation)
+//! of the edge, or was deleted and restored. Such a save has no base, so a merge would double the document's lists and texts.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,11 @@ fn seen_and_left(
     let (mut document, before) = match (engine.version_of(None, std::slice::from_ref(delta)), working.document()) {
         (Some(_), _) => (engine.empty(), collection.template.clone()),
         (None, Some(document)) if let Some(base) = document.built_on(delta, &BTreeMap::new()) => {
-            (document.scratch(), document.view_at(&base, Chooser::Lww)?.view)
+            // A write after a delete builds on the deleted document, but begins with the template.
+            match document.json().is_some_and(|json| json.is_creation(delta)) {
+                true => (document.scratch(), collection.template.clone()),
+                false => (document.scratch(), document.view_at(&base, Chooser::Lww)?.view),
+            }
         }
         (None, _) => return Ok(None),
     };
@@ -63,10 +67,13 @@ impl BlindSave {
         (frame, delta): (&[u8], &Delta),
     ) -> Result<Option<Self>, Problem> {
         let Some(present) = working.view.as_ref().filter(|_| !engine.delta_is_everything()) else { return Ok(None) };
-        let Some(SelectedCreation { method, cursor }) = SelectedCreation::in_frame(frame) else { return Ok(None) };
-        if !may_predate(rows, collection, working.key(), cursor).map_err(|error| storage_problem(&error))? {
-            return Ok(None);
-        }
+        let beside_restore = working.document().and_then(|it| it.json()?.creation_beside_restore(delta));
+        let predates = |cursor| may_predate(rows, collection, working.key(), cursor).map_err(|it| storage_problem(&it));
+        let method = match (SelectedCreation::in_frame(frame), beside_restore) {
+            (Some(creation), _) if beside_restore.is_some() || predates(creation.cursor)? => creation.method,
+            (None, Some(method)) => method,
+            (Some(_), _) | (None, None) => return Ok(None),
+        };
         let Some([before, after]) = seen_and_left((collection, engine), working, delta)? else { return Ok(None) };
         let present = present.object()?;
         if before == present {
@@ -85,7 +92,8 @@ impl BlindSave {
     }
 
     pub(super) fn refusal() -> Problem {
-        let detail = "the core has the document already, maybe outside the selectors of this edge, and the save names no base to merge with";
+        let detail = "the core has the document already, maybe outside the selectors of this edge or from a restore, and the save \
+                      names no base to merge with";
         Problem::new(ProblemKind::Refused, detail)
     }
 }

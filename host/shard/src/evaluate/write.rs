@@ -108,8 +108,8 @@ fn first_version(
         return None;
     }
     let engine = context.engine(collection).ok()??;
-    let (author, time_ms) = (&context.core_in(collection), context.time_ms());
-    let circumstances = WriteContext { author, time_ms, number: None, base: None, seen: None };
+    let author = &rights.author();
+    let circumstances = WriteContext { author, time_ms: context.time_ms(), number: None, base: None, seen: None };
     let first = engine.first_write(&request.write, &circumstances, Basis::without_resolver(true));
     first.filter(|first| {
         !rights.may_add_unproven(&first.view) && rights.check_creation(working.key(), &first.view).is_ok()
@@ -282,7 +282,7 @@ fn merge(
     let merge = working.merge.as_mut().expect("a collection that merges has a merge document");
     merge.set_cluster(context.facts_for_own_operation(collection));
     let circumstances = WriteContext {
-        author: &context.core_in(collection),
+        author: &rights.author(),
         time_ms: context.time_ms(),
         number: None,
         base: base.map(|base| &base.seen),

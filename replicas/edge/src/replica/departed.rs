@@ -44,10 +44,8 @@ impl Replica {
         let Some(standing) = self.shards.get(&shard).map(|shard| &shard.standing) else { return Ok(None) };
         // The save may have the content of a stranded change, which a person can apply to a document of any age.
         let follows_stranded = self.stranded_before(place, OutboxSlot { shard, position: u64::MAX }).next().is_some();
-        // The form may be of a deleted collection. A restore creates its documents again, perhaps after the cursor.
-        let follows_deleted = self.identity.deleted.values().any(|name| *name == collection.name);
         let cursor = match standing.cursor.in_feed() {
-            _ if follows_stranded || follows_deleted => SelectedCreation::UNKNOWN_CURSOR,
+            _ if follows_stranded => SelectedCreation::UNKNOWN_CURSOR,
             Some(reached) => reached.scn,
             None if standing.copying == CopyMode::First && !standing.returning => return Ok(None),
             None => SelectedCreation::UNKNOWN_CURSOR,

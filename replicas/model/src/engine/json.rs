@@ -91,6 +91,7 @@ mod reliance;
 mod renew;
 mod repair;
 mod replay;
+mod restored;
 mod runs;
 mod settle;
 mod shape;

@@ -1,13 +1,15 @@
 //! What sends the writes to a core of one shard on a detour, and what ends one.
 
-use skerry_channel::authority::Authority;
+use skerry_channel::authority::{Authority, Signature};
 use skerry_channel::refused::RefusedWork;
 use skerry_host::evaluate::refused::{Applied, deleted_content, restate};
 use skerry_host::evaluate::removal::cut_off_past;
 use skerry_host::evaluate::undelete::undelete;
 use skerry_host::evaluate::{Context, WorkingDocument, renew_shared};
-use skerry_host::shard::catalog::Collection;
+use skerry_host::shard::catalog::restores::RestoreStep;
+use skerry_host::shard::catalog::{CatalogStep, Collection};
 use skerry_host::shard::record::{DocumentEffect, Documents, Effect};
+use skerry_model::Nonce;
 use skerry_model::engine::Write;
 use skerry_model::problem::Problem;
 use skerry_model::request::Address;
@@ -30,6 +32,19 @@ impl Core {
         let (working, _) = WorkingDocument::load(rows, &context, collection, &at.key, None)?;
         let effect = undelete((rows, &context), collection, working, (&Authority::operator(), &deleted))?;
         self.log(&context, effect);
+        Ok(())
+    }
+
+    /// Writes a document as an administrator's restore of its collection does.
+    ///
+    /// # Errors
+    /// The refusal of the write.
+    pub fn restore_document(&mut self, at: &Address, write: Write) -> Result<(), Problem> {
+        let id = Nonce::from_bytes([1; 16]);
+        let fence = |step| CatalogStep::Restore { name: at.collection.clone(), step };
+        self.step(&fence(RestoreStep::Begin(id)));
+        self.write_as(&Authority::Restore { signature: Signature::operator(), id }, at, &write.into())?;
+        self.step(&fence(RestoreStep::Finish(id)));
         Ok(())
     }
 

@@ -1,13 +1,11 @@
 //! Changes of the subscription of a running edge.
 
 use serde_json::json;
-use skerry_channel::creation::SelectedCreation;
 use skerry_channel::selection::Selection;
 use skerry_channel::subscription::Subscription;
 use skerry_model::engine::Write;
 use skerry_model::problem::ProblemKind;
 use skerry_model::request::VersionState;
-use skerry_model::{CatalogVersion, CollectionId};
 
 use super::core::Core;
 use super::{Machine, enrolled, put};
@@ -212,29 +210,6 @@ fn the_continuation_of_a_dropped_document_is_asked_for_again() {
     let continuation = next_batch(&mut edge, &mut core, 3);
     assert_eq!(edge.replica().install(continuation).unwrap(), super::Installed::Ignored);
     assert!(!edge.replica().pull_request(0).unwrap().unwrap().takes_patches);
-}
-
-/// The form is of the deleted collection. Its document is restored after the edge's cursor, but is no concurrent creation.
-#[test]
-fn a_save_names_no_cursor_if_its_collection_has_replaced_a_deleted_one() {
-    let cursor_of_save = |is_replaced: bool| {
-        let (mut core, mut edge) = with_a();
-        edge.replica().select(Selection::parse(["items:to=ann/a"]).unwrap()).unwrap();
-        edge.sync(&mut core);
-        if is_replaced {
-            let mut welcome = core.welcome(&edge.replica().hello());
-            welcome.catalog.version = CatalogVersion::new(welcome.catalog.version.get() + 1);
-            let items = welcome.catalog.collections.iter_mut().find(|it| it.name.as_str() == "items").unwrap();
-            items.id = CollectionId::new(99);
-            edge.replica().welcomed(welcome, 0).unwrap();
-        }
-        edge.put("a10", json!({"to": "ann", "lines": ["pump"]}));
-        let shard = *edge.replica().ready_shards().first().unwrap();
-        let push = edge.replica().next_push(shard, usize::MAX).unwrap().unwrap();
-        SelectedCreation::in_frame(&push.changes[0]).unwrap().cursor
-    };
-    assert_ne!(cursor_of_save(false), SelectedCreation::UNKNOWN_CURSOR);
-    assert_eq!(cursor_of_save(true), SelectedCreation::UNKNOWN_CURSOR);
 }
 
 /// A copy brings heads, so the feed behind it can report a departure from which the document has returned already.

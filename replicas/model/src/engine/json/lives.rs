@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use automerge::{Change, ChangeHash, ChangeMetadata, ROOT, ReadDoc};
 use serde_json::{Map, Value};
 
-use super::JsonDocument;
 use super::actor::ActorKind;
 use super::bytes::Changes;
 use super::graph::ChangeNode;
@@ -14,7 +13,8 @@ use super::repair::Fix;
 use super::replay::annotate::Extras;
 use super::replay::annotation::Annotation;
 use super::write::{Task, WriteMode};
-use crate::engine::{Basis, Error, WriteContext};
+use super::{JsonDocument, chunk};
+use crate::engine::{Basis, Delta, Error, WriteContext};
 use crate::limits::TEMPLATE_BYTES_MAX;
 use crate::policy::Chooser;
 
@@ -48,6 +48,19 @@ impl JsonDocument {
         }
         let task = Task { kind: WriteMode::Begin, ..Task::replacing(&settings.template, wanted, &settings.text) };
         self.commit_with(&task, &extras, length, heads, context)
+    }
+
+    /// Whether a delta begins with the first write of a document, also of one that follows a delete.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_creation(&self, delta: &Delta) -> bool {
+        self.creation_in(delta).is_some()
+    }
+
+    pub(super) fn creation_in(&self, delta: &Delta) -> Option<Change> {
+        let first = chunk::decode(Changes::decode(delta).ok()?.chunks.first()?).ok()?;
+        let follows_delete = ChangeMark::of(first.actor_id(), first.message()) == ChangeMark::Begins;
+        (follows_delete || self.is_unwritten(first.deps())).then_some(first)
     }
 
     /// Decides whether the document is deleted, now that deletes have `seen` these changes.

@@ -151,7 +151,7 @@ pub(crate) struct ChangeNode {
     pub(crate) hash: ChangeHash,
     /// The latest changes that it builds on.
     pub(crate) parents: Vec<usize>,
-    actor: ActorId,
+    pub(super) actor: ActorId,
     pub(crate) writer: ActorKind,
     clock: Clock,
     sequence: u64,

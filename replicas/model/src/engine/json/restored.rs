@@ -1,0 +1,49 @@
+//! Documents that the restore of a collection has created again. A form can outlast their deletion, and its save then looks like a
+//! concurrent creation. Merging the two would double the lists that both have.
+//!
+//! The changes of a restore have actors of their own. So linked clusters recognize them too, and every release accepts them.
+
+use automerge::ActorId;
+
+use super::JsonDocument;
+use super::actor::ActorKind;
+use crate::engine::rebase::CreationMethod;
+use crate::engine::{Author, Delta};
+use crate::policy::Chooser;
+
+/// The first bytes of such an actor. The other bytes keep it unique.
+const ACTOR_PREFIX: &[u8; 8] = b"restored";
+
+fn is_of_restore(actor: &ActorId) -> bool {
+    ActorKind::of(actor).is_replica() && actor.to_bytes().starts_with(ACTOR_PREFIX)
+}
+
+impl Author {
+    /// This author, while it restores a collection.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn restoring(mut self) -> Self {
+        self.actor[..ACTOR_PREFIX.len()].copy_from_slice(ACTOR_PREFIX);
+        self
+    }
+}
+
+impl JsonDocument {
+    /// The method of a new change that creates this document, although a restore has created it meanwhile. `None` for any other change.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn creation_beside_restore(&self, delta: &Delta) -> Option<CreationMethod> {
+        self.actors.keys().find(|actor| is_of_restore(actor))?;
+        let change = self.creation_in(delta)?;
+        if self.knows(&change.hash()) || !change.deps().iter().all(|seen| self.knows(seen)) {
+            return None;
+        }
+        let graph = self.graph.of(&self.document);
+        let seen = graph.past(graph.numbers(change.deps()));
+        let lives = self.merger(None, &graph, Chooser::Lww.into()).lives.shown;
+        lives.iter().find(|&&first| is_of_restore(&graph.changes[first].actor) && !graph.is_in(first, &seen))?;
+        // The change does not show what a patch has removed or repeated.
+        let is_put = ActorKind::of(change.actor_id()) == ActorKind::Put;
+        Some(if is_put { CreationMethod::Put } else { CreationMethod::WiderPatch })
+    }
+}

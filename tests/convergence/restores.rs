@@ -1,0 +1,119 @@
+//! A form is open while its order is deleted and restored. The edge hears only of the deletion, and saves the form without a base.
+
+use serde_json::{Value, json};
+use skerry_host::shard::catalog::CatalogStep;
+use skerry_host::shard::format::Format;
+use skerry_model::document::View;
+use skerry_model::engine::Write;
+use skerry_model::request::Address;
+use skerry_tests::core::Core;
+use skerry_tests::edge::Edge;
+
+use crate::world::bundled;
+
+#[derive(Debug, Clone, Copy)]
+enum Deleted {
+    Document,
+    Collection,
+}
+
+fn at() -> Address {
+    Address::new("orders", "1").unwrap()
+}
+
+fn order(lines: &[&str]) -> Write {
+    Write::Put(json!({ "lines": lines }).as_object().unwrap().clone())
+}
+
+fn lines(core: &Core) -> Value {
+    core.view(&at()).unwrap().0.object().unwrap()["lines"].take()
+}
+
+fn create_collection(core: &mut Core) {
+    core.step(&CatalogStep::CreateCollection {
+        name: at().collection,
+        policy: "lww".parse().unwrap(),
+        template: Some(View::of(json!({ "lines": [] }).as_object().unwrap()).unwrap()),
+        text: Vec::new(),
+        settle: false,
+        inbox: None,
+        local: false,
+    });
+}
+
+/// A core and an edge that have both had the order with a pump, and have no order now.
+fn after_deletion(deleted: Deleted) -> (Core, Edge) {
+    let mut core = Core::new(1, bundled());
+    core.step(&CatalogStep::RaiseFormat(Format::newest()));
+    create_collection(&mut core);
+    core.write(&at(), order(&["pump"])).unwrap();
+    let mut edge = Edge::new("van", 1, core.now_ms, bundled());
+    edge.settle(&mut core);
+    match deleted {
+        Deleted::Document => core.write(&at(), Write::Delete).unwrap(),
+        Deleted::Collection => {
+            core.step(&CatalogStep::DeleteCollection { name: at().collection });
+            create_collection(&mut core);
+        }
+    }
+    edge.settle(&mut core);
+    assert_eq!(edge.view(&at()), None);
+    (core, edge)
+}
+
+#[test]
+fn a_stale_save_doubles_no_item_of_a_restored_document() {
+    for deleted in [Deleted::Document, Deleted::Collection] {
+        for save in [order(&["pump", "seal"]), Write::Patch(json!({ "lines": ["pump", "seal"] }))] {
+            let (mut core, mut edge) = after_deletion(deleted);
+            edge.write(&at(), save).unwrap();
+            core.restore_document(&at(), order(&["pump"])).unwrap();
+            edge.settle(&mut core);
+            assert_eq!(lines(&core), json!(["pump"]), "{deleted:?}");
+            let [work] = &edge.offers()[..] else { panic!("{deleted:?}: {:?}", edge.stranded()) };
+            assert!(core.apply("van", work).unwrap_err().detail.contains("equal item"));
+            edge.retry_all();
+            edge.settle(&mut core);
+            assert_eq!((lines(&core), edge.stranded().len()), (json!(["pump"]), 1), "{deleted:?}");
+        }
+    }
+}
+
+#[test]
+fn a_linked_cluster_knows_that_a_document_is_restored() {
+    let mut home = Core::city(1, "berlin", bundled());
+    let mut linked = Core::city(2, "munich", bundled());
+    create_collection(&mut home);
+    home.follow(&linked);
+    linked.follow(&home);
+    let mut edge = Edge::new("van", 1, linked.now_ms, bundled());
+    edge.settle(&mut linked);
+    edge.write(&at(), order(&["pump", "seal"])).unwrap();
+    home.restore_document(&at(), order(&["pump"])).unwrap();
+    linked.merge_from(&home, &at());
+    edge.settle(&mut linked);
+    assert_eq!((lines(&linked), edge.stranded().len()), (json!(["pump"]), 1));
+}
+
+#[test]
+fn a_creation_that_is_no_restore_still_merges() {
+    for deleted in [Deleted::Document, Deleted::Collection] {
+        let (mut core, mut edge) = after_deletion(deleted);
+        edge.write(&at(), order(&["seal"])).unwrap();
+        core.write(&at(), order(&["valve"])).unwrap();
+        edge.settle(&mut core);
+        assert_eq!((lines(&core).as_array().unwrap().len(), edge.stranded()), (2, Vec::new()), "{deleted:?}");
+    }
+}
+
+#[test]
+fn an_edge_that_has_seen_the_restored_document_may_replace_it() {
+    let (mut core, mut edge) = after_deletion(Deleted::Document);
+    core.restore_document(&at(), order(&["pump"])).unwrap();
+    edge.settle(&mut core);
+    edge.write(&at(), Write::Delete).unwrap();
+    edge.write(&at(), order(&["seal"])).unwrap();
+    core.write(&at(), order(&["pump", "valve"])).unwrap();
+    edge.settle(&mut core);
+    assert_eq!((lines(&core), edge.stranded()), (json!(["seal"]), Vec::new()));
+}

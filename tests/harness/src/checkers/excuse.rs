@@ -39,6 +39,7 @@ macro_rules! excuses {
 
 excuses! {
     LostWithCore: Manual("operate/recovery.md", "Writes that only the lost nodes had are gone."),
+    StoreLostWithCore: Manual("operate/recovery.md", "If only the lost nodes knew of a store of attachments"),
     TornByRecovery: Manual("operate/recovery.md", "A recent transaction over several shards may survive in part."),
     TornByComparison: Manual("operate/multi-cluster.md", "Some backlogs arrive in pieces"),
     RepeatedAfterRecovery: Manual("operate/recovery.md", "Its idempotency key can be in the lost part"),

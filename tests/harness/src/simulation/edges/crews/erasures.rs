@@ -1,13 +1,16 @@
 //! The second oracle: the marker of an erased job is in no row or object, unless `erase status` names the holder.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use skerry_api::client;
 use skerry_api::lifecycle::{Holder, RemainingCopy};
+use skerry_host::shard::catalog::change::{CatalogChange, SettingStep};
 use skerry_host::shard::keys::attachment::DocumentHash;
+use skerry_host::shard::keys::catalog;
+use skerry_host::shard::read;
 use skerry_store::simulated::Disk;
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore, Row, StateDb as _};
 
@@ -15,6 +18,7 @@ use super::super::super::{COMPARE_EVERY, HEAL_US_MAX, World};
 use super::company::{Company, JOBS, OPERATOR, address};
 use super::desk::Desk;
 use super::watch::content;
+use crate::checkers::excuse::Excuse;
 use crate::checkers::jobs::{Erasure, marker, marks_in};
 use crate::shows_text;
 use crate::simulation::store::{COPY_URL, FILES_URL};
@@ -99,13 +103,29 @@ impl World {
                     || !is_file
                     || ["attachments", "cannot be read"].iter().any(|it| reason.contains(it))
             };
-            if !named.iter().any(|copy| copy.kind == kind && covers(&copy.reason)) {
-                let marks = marks_in(&bytes);
+            if named.iter().any(|copy| copy.kind == kind && covers(&copy.reason)) {
+                continue;
+            }
+            if kind == Holder::Store && company.books().ledger.losses > 0 && !self.has_known_store_of(&name) {
+                company.findings.excuse(Excuse::StoreLostWithCore, &name, "no step of the catalog sets its store");
+            } else {
+                let marks = BTreeSet::from_iter(marks_in(&bytes));
                 company
                     .findings
                     .fail(format!("job {key} is erased, but {name} has {marks:?}; the status has {named:?}"));
             }
         }
+    }
+
+    /// Whether the catalog has ever had the store of an object.
+    fn has_known_store_of(&self, object: &str) -> bool {
+        let node = self.leader().and_then(|at| self.machines[at].node()).expect("a cluster at rest has a leader");
+        let steps =
+            catalog::changes::<read::Error>(&node.catalog_shard().state.store()).expect("no disk fails at rest");
+        steps.iter().any(|(_, step)| match step {
+            CatalogChange::Setting(SettingStep::SetFileStore(store)) => object.contains(&store.id.to_string()),
+            _ => false,
+        })
     }
 }
 

@@ -56,6 +56,23 @@ fn a_blocked_user_loses_tokens_tickets_and_streams_at_every_node() {
     assert!(!core.operator(&["user", "list"]).unwrap().contains("app:ann"));
 }
 
+#[test]
+fn a_block_aborts_the_open_transactions_of_its_user_only() {
+    let (core, provider) = start(1, &[]);
+    let monitor = core.token("prometheus", "monitor");
+    let [_, (bob, of_bob)] = ["ann", "bob"].map(|user| {
+        let token = provider.token(json!({ "sub": user }));
+        let begin = core.request("POST", "/v1/transactions/begin", Some(&token)).json(&json!({ "lock": true }));
+        (token, core.send(begin)["transaction"].as_str().unwrap().to_owned())
+    });
+    core.operator(&["user", "block", "app:ann"]).unwrap();
+    until("the abort", || {
+        let metrics = core.text("/metrics", &monitor);
+        metrics.lines().any(|line| line.contains(r#"outcome="aborted""#) && line.ends_with(" 1")).then_some(())
+    });
+    assert_eq!(core.ask("POST", &format!("/v1/transactions/{of_bob}/commit"), Some(&bob)).0, 200);
+}
+
 /// The request arrives while the node is alone, and waits for the others.
 #[test]
 fn a_node_that_has_missed_a_block_shows_the_user_no_later_document() {

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
+use skerry_api::access::Principals as _;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::access::AccessService;
 use crate::api::Services;
 use crate::consensus::identity::{Identities, Identity};
 use crate::documents::sweep::{self, Retention};
@@ -24,6 +26,7 @@ use crate::shard::catalog::MemberStep;
 use crate::shard::raft::NodeAddress;
 use crate::shard::record::Effect;
 use crate::sync::{SyncService, retention};
+use crate::transactions::TransactionService;
 
 pub(super) struct Duties {
     pub(super) identities: Identities,
@@ -52,6 +55,7 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
         tasks.spawn(services.access.clone().provide_ticket_secret());
     }
     tasks.spawn(services.access.clone().refresh_issuers());
+    tasks.spawn(abort_when_locked_out(services.access.clone(), transactions.clone()));
     tasks.spawn(plugins.clone().watch_plugins());
     tasks.spawn(archive.clone().make_bases());
     tasks.spawn(links.clone().connect());
@@ -88,6 +92,14 @@ pub(super) fn begin(tasks: &mut JoinSet<()>, services: &Services, duties: Duties
         if shard.id.get() > 0 {
             tasks.spawn(node.clone().carry_catalog(Arc::clone(shard)));
         }
+    }
+}
+
+/// Aborts the open transactions of a user who gets blocked, and of a token that gets revoked.
+async fn abort_when_locked_out(access: AccessService, transactions: TransactionService) {
+    let mut changes = access.changes();
+    while changes.changed().await.is_ok() {
+        transactions.abort_open(|sender| access.is_locked_out(sender));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Blocks users, and the names of edges that have no key.
 
+use skerry_api::access::{Principal, Principals as _};
 use skerry_channel::user::User;
 use skerry_model::TokenName;
 use skerry_model::problem::{Problem, ProblemKind};
@@ -61,6 +62,16 @@ impl AccessService {
             node.log(node.catalog_shard(), RepeatableEffect::Block(next)).await?;
             has_logged = true;
         }
+    }
+
+    /// Whether a sender's user is blocked, or its token is revoked. A user whose JWT has merely expired may come back with a new one.
+    #[must_use]
+    pub fn is_locked_out(&self, sender: &Principal) -> bool {
+        let is_refused = match sender.user() {
+            Some(user) => is_blocked(&self.0.node, &Subject::User(user.clone())),
+            None => self.is_revoked(sender),
+        };
+        is_refused.unwrap_or(false)
     }
 
     /// All blocks that are in force.

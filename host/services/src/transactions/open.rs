@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use skerry_api::access::Principal;
 use skerry_api::extract::{memory_of, memory_of_fields};
 use skerry_api::transactions::Locking;
 use skerry_channel::authority::{Authority, Scope};
@@ -69,7 +70,10 @@ fn budget_bytes() -> usize {
 
 #[derive(Clone)]
 struct OpenHandle {
+    /// The [owner](Principal::owner_name) of the transaction.
     sender: Arc<str>,
+    /// The sender of the first request.
+    begun_by: Principal,
     calls: mpsc::Sender<Call>,
     /// Ends a wait for a lock at once.
     aborted: CancellationToken,
@@ -111,17 +115,18 @@ impl TransactionService {
     /// With `places` open transactions, the sender gets only the reserve.
     pub(super) fn begin_here(
         &self,
-        sender: Arc<str>,
+        begun_by: Principal,
         locking: Option<Locking>,
         places: usize,
     ) -> Result<TransactionId, Problem> {
+        let sender = begun_by.owner_name();
         let id = TransactionId { node: self.0.node.id(), nonce: Nonce::from_bytes(self.0.random.id()) };
         let ((calls, queue), aborted) = (mpsc::channel(OPEN_REQUESTS_MAX), CancellationToken::new());
         let pool = &self.0.open.places;
         let place = if pool.used() < places { pool.try_take(1) } else { pool.try_take_reserve(1) };
         let full = || pool.refusal(format!("{places} transactions are open at this node, the limit: try again"));
         let place = place.ok_or_else(full)?;
-        let handle = OpenHandle { sender: Arc::clone(&sender), calls, aborted: aborted.clone() };
+        let handle = OpenHandle { sender: Arc::clone(&sender), begun_by, calls, aborted: aborted.clone() };
         self.0.open.handles.lock().insert(id.nonce, handle);
         let (service, documents, memory) = (self.clone(), BTreeMap::new(), Vec::new());
         let open = OpenTransaction {
@@ -140,6 +145,17 @@ impl TransactionService {
         };
         tokio::spawn(Tenant::carry(open.serve(queue, aborted)));
         Ok(id)
+    }
+
+    /// Aborts the open transactions of the senders that are locked out, so that their locks hold up nobody.
+    #[doc(hidden)]
+    pub fn abort_open(&self, is_locked_out: impl Fn(&Principal) -> bool) {
+        let handles = Vec::from_iter(self.0.open.handles.lock().values().cloned());
+        for handle in handles.into_iter().filter(|handle| is_locked_out(&handle.begun_by)) {
+            handle.aborted.cancel();
+            // If the queue is full, its requests end the transaction.
+            drop(handle.calls.try_send((OpenRequest::Abort, Authority::operator(), oneshot::channel().0)));
+        }
     }
 
     /// Answers a request in a transaction that this node has begun.

@@ -71,7 +71,7 @@ impl Transactions for TransactionService {
         }
         // Senders that can only read must not take all places.
         let places = if sender.rights.allow_some_writes() { OPEN_TRANSACTIONS_MAX } else { OPEN_TRANSACTIONS_MAX / 2 };
-        self.begin_here(sender.owner_name(), locking, places)
+        self.begin_here(sender.clone(), locking, places)
     }
 
     async fn read(&self, sender: &Principal, id: TransactionId, at: Address) -> Result<Read, Problem> {

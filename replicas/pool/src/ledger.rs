@@ -86,6 +86,10 @@ impl<W> Ledger<W> {
         self.used.total()
     }
 
+    pub(crate) fn waiting(&self, tenant: &Tenant) -> usize {
+        self.accounts.get(tenant).map_or(0, |account| account.waiting.len())
+    }
+
     /// Takes units if the tenant need not wait for them.
     pub(crate) fn try_take(&mut self, tenant: &Tenant, count: usize) -> Option<Units> {
         match self.in_common(count).filter(|_| self.line.is_empty()) {

@@ -60,6 +60,12 @@ impl Pool {
         self.0.ledger.lock().used()
     }
 
+    /// How many requests of the tenant wait.
+    #[must_use]
+    pub fn waiting(&self) -> usize {
+        self.0.ledger.lock().waiting(&Tenant::current())
+    }
+
     /// Only for a pool in which nobody waits.
     pub fn resize(&self, size: Size) {
         self.0.ledger.lock().size = size;

@@ -33,8 +33,9 @@ impl DocumentService {
         let (mut made, mut retries) = (Vec::new(), 1..EVALUATIONS_MAX);
         while !ids.is_empty() {
             let attempt = write.attempt().await?;
-            let (permit, rest, rewrite) =
-                (attempt.permit(ids, attempt.stored_bytes(ids).await?).await, ids.to_vec(), Arc::clone(&rewrite));
+            let permit = attempt.permit(ids, attempt.stored_bytes(ids).await?).await?;
+            let rest = ids.to_vec();
+            let rewrite = Arc::clone(&rewrite);
             let (count, effects) =
                 attempt.evaluate(permit, move |loader| fill_record(loader, &rest, &*rewrite)).await??;
             let written: Vec<_> = effects.iter().map(|effect| (effect.collection, effect.key.clone())).collect();

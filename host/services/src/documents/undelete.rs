@@ -53,7 +53,7 @@ impl DocumentService {
         let write = self.begin_write(shard, &footprint, Latching::Plain).await?;
         for _ in 0..EVALUATIONS_MAX {
             let attempt = write.attempt().await?;
-            let permit = attempt.permit([&id], attempt.stored_bytes([&id]).await?).await;
+            let permit = attempt.permit([&id], attempt.stored_bytes([&id]).await?).await?;
             let job = UndeleteJob { id: id.clone(), authority: authority.clone(), request: request.clone() };
             match attempt.evaluate(permit, move |loader| job.run(loader)).await? {
                 Ok(Some(effect)) if !request.is_dry_run => {

@@ -159,7 +159,7 @@ async fn evaluate(
     let gone = futures::future::join_all(batch.iter_mut().map(|waiting| waiting.answer.closed()));
     let permit = tokio::select! {
         biased;
-        permit = attempt.permit([id], weight) => permit,
+        permit = attempt.permit([id], weight) => permit?,
         _ = gone => return Err(Problem::new(ProblemKind::Overloaded, "nobody waits for this write any more")),
     };
     let writes: Vec<_> = batch.iter().map(QueuedWrite::for_evaluation).collect();

@@ -130,10 +130,14 @@ impl WriteAttempt<'_> {
     }
 
     /// `weight` is the number of bytes and operations that the evaluation of these documents works on.
-    pub(crate) async fn permit<'a>(&self, ids: impl IntoIterator<Item = &'a DocumentId>, weight: usize) -> Permit {
+    pub(crate) async fn permit<'a>(
+        &self,
+        ids: impl IntoIterator<Item = &'a DocumentId>,
+        weight: usize,
+    ) -> Result<Permit, Problem> {
         let catalog = &self.context.catalog;
         let plugins = ids.into_iter().flat_map(|id| catalog.digests(id.0)).collect();
-        self.service.evaluator.permit(plugins, weight).await
+        self.service.evaluator.permit_to_write(plugins, weight).await
     }
 
     pub(crate) fn loader(&self) -> Loader {

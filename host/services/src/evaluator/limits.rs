@@ -24,6 +24,10 @@ pub const PLUGIN_REST_MAX: Duration = Duration::from_secs(2);
 pub const EVALUATIONS_OF_A_PLUGIN: usize = EVALUATION_THREADS * 3 / 4;
 /// Threads that all plugins share. Each plugin version also has one of its own.
 pub const SPARE_PLUGIN_THREADS: usize = EVALUATIONS_OF_A_PLUGIN - 1;
+/// Writes of one tenant that wait for a plugin, or as heavy evaluations, however long that takes.
+pub(super) const PATIENT_WRITES_MAX: usize = 32;
+/// How long a further write waits. After that, the answer is 429.
+pub(super) const FURTHER_WRITE_PATIENCE: Duration = Duration::from_secs(5);
 /// How many cases the law check tries before a plugin is deployed, and how long it may take.
 pub const LAW_EFFORT: Effort = Effort { cases: 100, time: Duration::from_secs(20), cases_min: LAW_CASES_MIN };
 /// A plugin that completes fewer cases than this with the fuel of the check is too slow to be checked.

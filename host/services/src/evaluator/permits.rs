@@ -6,22 +6,24 @@
 //! Plugins may be slow, so they get nothing of that. Each plugin version has one thread of its own, and all share a few
 //! spare ones. After an evaluation in which the plugin failed, its permit stays taken for a while.
 //!
-//! All of these are pools, so tenants take turns, and one more thread serves the others while one tenant keeps all busy.
+//! All of these are pools, so tenants take turns, and one more thread serves the others while one tenant keeps all busy. A tenant
+//! with a long queue gets a refusal for its further writes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use skerry_model::PluginDigest;
 use skerry_model::memory::MemoryBudget;
+use skerry_model::problem::Problem;
 use skerry_pool::{Claim, Pool, PoolName, PoolsByKey, Size, Tenant};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::NodePlugins;
 use crate::env::executor::{Executor, compute, compute_apart};
 use crate::evaluate::Health;
 use crate::evaluator::limits::{
-    BUDGET_BYTES_PER_EVALUATION, EVALUATIONS_OF_A_PLUGIN, HEAVY_EVALUATION_MIN, HEAVY_EVALUATIONS, HEAVY_WEIGHT_MAX,
-    PLUGIN_REST_FACTOR, PLUGIN_REST_MAX, SPARE_PLUGIN_THREADS,
+    BUDGET_BYTES_PER_EVALUATION, EVALUATIONS_OF_A_PLUGIN, FURTHER_WRITE_PATIENCE, HEAVY_EVALUATION_MIN,
+    HEAVY_EVALUATIONS, HEAVY_WEIGHT_MAX, PATIENT_WRITES_MAX, PLUGIN_REST_FACTOR, PLUGIN_REST_MAX, SPARE_PLUGIN_THREADS,
 };
 
 const THREAD_WEIGHT: usize = HEAVY_WEIGHT_MAX / HEAVY_EVALUATIONS;
@@ -101,8 +103,25 @@ impl Evaluator {
         self.run_in(permit, job).await
     }
 
+    /// Waits until a write may be evaluated.
+    ///
+    /// # Errors
+    /// A problem of the kind `overloaded` if the tenant has too many writes that wait.
+    pub(crate) async fn permit_to_write(
+        &self,
+        plugins: BTreeSet<PluginDigest>,
+        weight: usize,
+    ) -> Result<Permit, Problem> {
+        let first_pool = match plugins.is_empty() {
+            true if weight < HEAVY_EVALUATION_MIN => return Ok(self.permit(plugins, weight).await),
+            true => self.0.heavy_permits.clone(),
+            false => self.0.plugin_permits.of(plugins.clone()),
+        };
+        unless_flooded(&first_pool, self.permit(plugins, weight)).await
+    }
+
     /// Waits until one more evaluation of this kind may run.
-    pub(crate) async fn permit(&self, plugins: BTreeSet<PluginDigest>, weight: usize) -> Permit {
+    async fn permit(&self, plugins: BTreeSet<PluginDigest>, weight: usize) -> Permit {
         if plugins.is_empty() {
             return Permit {
                 plugins: None,
@@ -160,10 +179,44 @@ impl Evaluator {
     }
 }
 
+/// Awaits a permit whose queue forms at `pool`. A few writes wait as long as it takes, because a single evaluation may be slow.
+async fn unless_flooded<T>(pool: &Pool, permit: impl Future<Output = T>) -> Result<T, Problem> {
+    if pool.waiting() < PATIENT_WRITES_MAX {
+        return Ok(permit.await);
+    }
+    let detail = "too many of your writes wait for a plugin or a thread: nothing was written, try again";
+    timeout(FURTHER_WRITE_PATIENCE, permit).await.map_err(|_| pool.refusal(detail))
+}
+
 async fn heavy_permit(permits: &Pool, weight: usize, weight_min: usize) -> Option<Claim> {
     if weight < weight_min {
         return None;
     }
     let share = weight.clamp(HEAVY_WEIGHT_MAX / affordable(HEAVY_EVALUATIONS), HEAVY_WEIGHT_MAX);
     Some(permits.take(share).await)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join_all;
+    use skerry_model::problem::ProblemKind;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_tenant_with_a_long_queue_gets_refusals() {
+        let pool = Pool::new(PoolName::Plugins, Size::without_reserve(1));
+        let write = |tenant: &str| {
+            Tenant::named(tenant.into()).scope(async {
+                let _running = unless_flooded(&pool, pool.take(1)).await.map_err(|problem| problem.kind)?;
+                sleep(2 * FURTHER_WRITE_PATIENCE).await;
+                Ok(())
+            })
+        };
+        let served = 1 + PATIENT_WRITES_MAX;
+        let writes = std::iter::repeat_n("greedy", served + 2).chain(["modest"]).map(write);
+        let mut expected = vec![Ok(()); served];
+        expected.extend([Err(ProblemKind::Overloaded), Err(ProblemKind::Overloaded), Ok(())]);
+        assert_eq!(join_all(writes).await, expected);
+    }
 }

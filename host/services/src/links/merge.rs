@@ -296,7 +296,7 @@ pub(super) async fn evaluate(
 ) -> Result<PartMerge, Problem> {
     let received: usize = documents.iter().map(|(_, document)| document.approximate_bytes()).sum();
     let (sizes, documents) = (attempt.stored_sizes(&ids).await?, documents.to_vec());
-    let permit = attempt.permit(&ids, sizes.values().max().unwrap_or(&0) + received).await;
+    let permit = attempt.permit(&ids, sizes.values().max().unwrap_or(&0) + received).await?;
     attempt.evaluate(permit, move |loader| evaluate_part(loader, from, &ids, &documents, &sizes, bytes)).await?
 }
 

@@ -152,7 +152,7 @@ impl PluginService {
         let write = self.documents.begin_write(shard, &footprint, Latching::Plain).await?;
         let attempt = write.attempt().await?;
         let Some((_, collection)) = attempt.context.catalog.collection_by_id(id.0) else { return Ok(()) };
-        let permit = attempt.permit([id], attempt.stored_bytes([id]).await?).await;
+        let permit = attempt.permit([id], attempt.stored_bytes([id]).await?).await?;
         let (id, collection) = (id.clone(), collection.clone());
         let job = move |loader: &mut Loader| {
             // The review does not hand the document back, so it leaves the one in memory to the writers.

@@ -280,7 +280,7 @@ impl SyncService {
         let changed = |(at, change): &(usize, Change)| change.delta.0.len().max(operations[*at]);
         let weight =
             sizes.values().max().unwrap_or(&0) + repeated + part.values().flatten().map(changed).sum::<usize>();
-        let permit = attempt.permit(part.keys(), weight).await;
+        let permit = attempt.permit(part.keys(), weight).await?;
         let push = Arc::clone(push);
         let job = move |loader: &mut Loader| {
             let mut loaded = Vec::with_capacity(part.len());

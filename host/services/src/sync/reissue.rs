@@ -69,7 +69,7 @@ pub(crate) async fn answer_here(
     let footprint = Footprint::writing([id.clone()]);
     let write = documents.begin_write(shard, &footprint, Latching::Plain).await?;
     let attempt = write.attempt().await?;
-    let permit = attempt.permit([&id], attempt.stored_bytes([&id]).await?).await;
+    let permit = attempt.permit([&id], attempt.stored_bytes([&id]).await?).await?;
     let (contained, note) = attempt.evaluate(permit, move |loader| evaluate(loader, id, asked)).await??;
     match attempt.propose(Documents { notes: note.into_iter().collect(), ..attempt.record([]) }, []).await? {
         Proposed::Installed(_) => Ok(LinkReply::Contained(contained)),

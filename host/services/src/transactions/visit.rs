@@ -179,6 +179,6 @@ async fn evaluate(
     };
     match attempt.shard.state.store().read(weigh).await? {
         Break(evaluated) => Ok(evaluated),
-        Continue((weight, job)) => attempt.evaluate(attempt.permit(&footprint.writes, weight).await, job).await,
+        Continue((weight, job)) => attempt.evaluate(attempt.permit(&footprint.writes, weight).await?, job).await,
     }
 }

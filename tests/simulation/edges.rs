@@ -34,8 +34,12 @@ fn an_edge_leaves_a_node_that_was_removed_from_the_cluster() {
     assert_eq!(removed, Ok(Some(Ok(()))));
     world.settle().unwrap();
     let at = Address { collection: "marks".parse().unwrap(), key: "key-0".parse().unwrap() };
-    let written = world.put(1, Duration::from_secs(10), at, &json!({ "left": 1 }));
+    let written = world.put(1, Duration::from_secs(10), at.clone(), &json!({ "left": 1 }));
     assert_eq!(written.map(|answer| answer.map(|written| written.is_ok())), Ok(Some(true)));
+    assert!(!seen(&world, &at).0);
+    // A whole long poll would take longer.
+    world.pass(Duration::from_secs(12)).unwrap();
+    assert!(seen(&world, &at).0);
     world.rest().unwrap();
 }
 

@@ -5,6 +5,8 @@ use std::time::Duration;
 /// How long a push that holds the latches of one plugin's documents waits for further latches. Then it takes only its first
 /// changes.
 pub(crate) const PUSH_LATCH_WAIT_MAX: Duration = Duration::from_secs(1);
+/// How long a pull waits for news at a node that is being removed, in milliseconds.
+pub(super) const LEAVING_PULL_WAIT_MS: u32 = 2_000;
 /// Bytes of long frames from edges that a node holds until all their parts have arrived. It holds as many bytes of
 /// answers, in case one has to be sent again.
 pub const FRAMES_HELD_BYTES_MAX: u64 = 64 << 20;

@@ -25,7 +25,7 @@ use super::admission::Seat;
 use super::control::control;
 use super::fan_out::{Content, HeldContent, Reply};
 use super::feed::Feed;
-use super::limits::{CUT_WAIT_MAX, SHORT_POLL_MS};
+use super::limits::{CUT_WAIT_MAX, LEAVING_PULL_WAIT_MS, SHORT_POLL_MS};
 use super::moment::CutReader;
 use super::narrowed::NarrowedRows;
 use super::read_ahead::ReadAhead;
@@ -171,7 +171,10 @@ impl SyncService {
         with: &RequestAdditions,
         catalog: CatalogDelivery,
     ) -> Result<Delivery, Problem> {
-        let deadline = Instant::now() + Duration::from_millis(u64::from(pull.wait_ms.min(PULL_WAIT_MS_MAX)));
+        // A node that leaves the cluster gets no more changes at some point, and notices that only at the next pull.
+        let is_leaving = self.node.catalog_shard().state.catalog().members.is_leaving(self.node.id());
+        let wait_ms_max = if is_leaving { LEAVING_PULL_WAIT_MS } else { PULL_WAIT_MS_MAX };
+        let deadline = Instant::now() + Duration::from_millis(u64::from(pull.wait_ms.min(wait_ms_max)));
         let watched: Option<Vec<Scope>> = match (&with.selection, &pull.subscription) {
             _ if !follows_feeds(pull) || pull.wait_ms == 0 => None,
             (Some(selection), _) => selection.scopes().map(<[_]>::to_vec),

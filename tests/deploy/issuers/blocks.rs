@@ -1,6 +1,6 @@
 //! Blocked users, and blocked devices of users.
 
-use std::io::Read;
+use std::io::{Read, Write as _};
 
 use serde_json::{Value, json};
 use skerry_edge::{Address, Write, blocking};
@@ -71,6 +71,24 @@ fn a_block_aborts_the_open_transactions_of_its_user_only() {
         metrics.lines().any(|line| line.contains(r#"outcome="aborted""#) && line.ends_with(" 1")).then_some(())
     });
     assert_eq!(core.ask("POST", &format!("/v1/transactions/{of_bob}/commit"), Some(&bob)).0, 200);
+}
+
+/// The node asks for the body only after it has checked the token.
+#[test]
+fn a_write_that_waits_for_a_lock_does_not_outlast_the_block_of_its_user() {
+    let (core, provider) = start(1, &[]);
+    let ann = provider.token(json!({}));
+    let document = "/v1/collections/items/documents/ann%2F1";
+    let begin = core.request("POST", "/v1/transactions/begin", Some(&ann)).json(&json!({ "lock": true }));
+    let id = core.send(begin)["transaction"].as_str().unwrap().to_owned();
+    assert_eq!(core.ask("GET", &format!("{document}?transaction={id}"), Some(&ann)).0, 404);
+    let headers = "Content-Type: application/json\r\nContent-Length: 2\r\nExpect: 100-continue\r\n";
+    let mut write = RawRequest::begin(&core.cluster.url(0), &format!("PUT {document}"), &ann, headers);
+    write.hear("100 Continue");
+    write.0.write_all(b"{}").unwrap();
+    core.operator(&["user", "block", "app:ann"]).unwrap();
+    contains(write.hear("}"), "HTTP/1.1 401");
+    assert!(core.operator(&["get", "items", "ann/1"]).is_err());
 }
 
 /// The request arrives while the node is alone, and waits for the others.

@@ -64,10 +64,12 @@ impl AccessService {
         }
     }
 
-    /// Whether a sender's user is blocked, or its token is revoked. A user whose JWT has merely expired may come back with a new one.
+    /// Whether a sender's user is blocked, its issuer is removed, or its token is revoked. A user whose JWT has merely expired may come
+    /// back with a new one.
     #[must_use]
     pub fn is_locked_out(&self, sender: &Principal) -> bool {
         let is_refused = match sender.user() {
+            Some(user) if !self.has_issuer_of(user) => Ok(true),
             Some(user) => is_blocked(&self.0.node, &Subject::User(user.clone())),
             None => self.is_revoked(sender),
         };

@@ -36,6 +36,8 @@ pub const HISTORY_READ: Duration = Duration::from_secs(10 * 60);
 pub const REJOIN_WINDOW: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 /// How long a node begins new attempts of a transaction, and how long a request waits for a lock.
 pub const TRANSACTION_PATIENCE: Duration = Duration::from_secs(20);
+/// A write that has waited this long is refused if its user was blocked meanwhile.
+pub(super) const BLOCK_RECHECK_AFTER: Duration = Duration::from_millis(5);
 /// How long a leader lets a request wait for a lock before it answers. The node that sent the request then asks again.
 pub const LOCK_WAIT_STEP: Duration = Duration::from_secs(2);
 

@@ -8,6 +8,7 @@ use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::request::{WriteRequest, Written};
 use skerry_pool::Tenant;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::documents::limits::{DOCUMENT_QUEUE_BYTES_MAX, DOCUMENT_QUEUE_MAX};
 use crate::node::refused::Refused;
@@ -40,6 +41,7 @@ pub(super) struct QueuedWrite {
     pub(super) request: WriteRequest,
     pub(super) authority: Authority,
     pub(super) tenant: Tenant,
+    pub(super) queued: Instant,
     pub(super) answer: oneshot::Sender<WriteAnswer>,
     /// How much the write counts towards the limit of its queue.
     pub(super) bytes: usize,

@@ -237,7 +237,9 @@ impl DocumentService {
         loop {
             match self.node.call_at_leader(shard, (Lane::Bulk, PROPOSAL_TIMEOUT), here, asked, answer).await {
                 // The leader answers `locked` after a short wait, because a long silence would look like a fault.
-                Err(problem) if problem.kind == ProblemKind::Locked && Instant::now() < give_up => {}
+                Err(problem) if problem.kind == ProblemKind::Locked && Instant::now() < give_up => {
+                    self.check_unblocked(authority.encoded_writer())?;
+                }
                 written => return written,
             }
         }
@@ -254,8 +256,14 @@ impl DocumentService {
     ) -> Result<Written, Refused> {
         let collection = self.collection_here(shard, &at.collection).await?;
         let (answer, answered) = oneshot::channel();
-        let write =
-            QueuedWrite { bytes: size_of(&request.write), request, authority, tenant: Tenant::current(), answer };
+        let write = QueuedWrite {
+            bytes: size_of(&request.write),
+            request,
+            authority,
+            tenant: Tenant::current(),
+            queued: Instant::now(),
+            answer,
+        };
         self.submit(shard, (collection, at.key), write);
         answered.await.unwrap_or_else(|_dropped| Err(unknown_outcome().into()))
     }

@@ -94,6 +94,12 @@ impl DocumentService {
         let context = &attempt.context;
         let (name, collection) = context.catalog.collection_by_id(id.0).ok_or_else(collection_deleted)?;
         let WriteEvaluation { working, effect, answers } = evaluate(attempt, collection, id, batch).await?;
+        // The writes before a refused one are evaluated again, without it.
+        let refused = |(at, write)| Some((at, self.check_queued(write).err()?));
+        if let Some((at, problem)) = batch.iter().enumerate().find_map(refused) {
+            batch[..=at].rotate_right(1);
+            return Ok(Some(vec![Err(problem)]));
+        }
         let effect = effect.map(|effect| with_users(effect, batch, &answers));
         let before = working.as_ref().and_then(WorkingDocument::head).map(|head| head.version);
         // If nothing is proposed, the responses are reads and wait for the read index.

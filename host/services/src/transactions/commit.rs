@@ -78,6 +78,10 @@ impl TransactionService {
                         Ok(held) => locks = Some(held),
                         Err(problem) => break problem,
                     }
+                    let writer = plan.documents().find_map(|document| document.user.as_ref());
+                    if let Err(problem) = self.0.documents.check_unblocked(writer) {
+                        break problem;
+                    }
                     continue;
                 }
             }

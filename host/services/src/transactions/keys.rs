@@ -79,8 +79,8 @@ fn reused() -> Problem {
 
 /// Whether the same request may succeed later. Such a problem is never stored.
 pub(super) fn is_temporary(problem: &Problem) -> bool {
-    use ProblemKind::{DiskFull, Internal, Locked, Overloaded, Unavailable};
-    matches!(problem.kind, DiskFull | Internal | Locked | Overloaded | Unavailable)
+    use ProblemKind::{DiskFull, Internal, Locked, Overloaded, Unauthenticated, Unavailable};
+    matches!(problem.kind, DiskFull | Internal | Locked | Overloaded | Unauthenticated | Unavailable)
 }
 
 impl TransactionService {

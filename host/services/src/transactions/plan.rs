@@ -93,7 +93,7 @@ impl Plan {
         self.documents().map(written_bytes).sum()
     }
 
-    fn documents(&self) -> impl Iterator<Item = &DocumentPlan> {
+    pub(super) fn documents(&self) -> impl Iterator<Item = &DocumentPlan> {
         self.0.iter().flat_map(|part| part.documents.iter())
     }
 }

@@ -14,6 +14,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use skerry_api::access::Principals as _;
+use skerry_channel::user::User;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::{Nonce, TokenName};
 
@@ -57,6 +58,12 @@ impl AccessService {
     pub async fn issuers(&self) -> Result<Issuers, Problem> {
         self.0.node.read_index(self.0.node.catalog_shard()).await?;
         stored_issuers(&self.0.node)
+    }
+
+    /// `false` only if the issuer is known to be removed.
+    pub(in crate::access) fn has_issuer_of(&self, user: &User) -> bool {
+        let Some((name, _)) = user.as_str().split_once(':') else { return true };
+        self.cached_issuers().map_or(true, |all| all.by_name.keys().any(|issuer| issuer.as_str() == name))
     }
 
     fn cached_issuers(&self) -> Result<Arc<Issuers>, Problem> {

@@ -125,7 +125,7 @@ impl Replica {
                     {
                         entry.operation = operation;
                         entry.seen = Some(before);
-                    } else if let Loss::Refusal = loss {
+                    } else {
                         // If the document was deleted and created again, the view does not show the splice.
                         entry.seen = seen(document.as_ref()).filter(|seen| {
                             seen.bytes().len() <= WHOLE_BASE_BYTES_MAX

@@ -108,6 +108,8 @@ impl Replica {
             && next.as_json().zip(old.as_json()).is_some_and(|(next, old)| next.replaces(old))
         {
             mark_replaced(&mut changes);
+        } else {
+            mark_former_edits(old.scratch(), &mut changes)?;
         }
         self.save_bases(collection, &place.key, old, Loss::Epoch(view), &mut changes)?;
         self.put_changed(place, &changes, &stored);
@@ -124,4 +126,22 @@ fn mark_replaced(changes: &mut [(PendingChange, OutboxEntry)]) {
             _ => entry.replaced = true,
         }
     }
+}
+
+/// Marks the unsent edits of a document that was replaced within the old epoch. `published` is the key's last version in that epoch.
+fn mark_former_edits(
+    mut published: Box<dyn MergeDocument>,
+    changes: &mut [(PendingChange, OutboxEntry)],
+) -> Result<(), Error> {
+    if published.json().is_none_or(|json| !json.was_created_again()) {
+        return Ok(());
+    }
+    let deltas = changes.iter().map(|(_, entry)| Ok(entry.change()?.delta)).collect::<Result<Vec<_>, Error>>()?;
+    // A change that does not fit is in no document.
+    deltas.iter().for_each(|delta| drop(published.merge(delta)));
+    let are_former = published.json().map(|json| json.edit_former_documents(&deltas)).unwrap_or_default();
+    for ((pending, entry), is_former) in changes.iter_mut().zip(are_former) {
+        entry.replaced |= is_former && pending.phase == PendingPhase::Waiting;
+    }
+    Ok(())
 }

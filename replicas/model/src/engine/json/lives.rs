@@ -90,6 +90,12 @@ impl JsonDocument {
         self.recreated_ms().is_some_and(|time| earlier.beginnings().into_iter().all(|other| other < Some(time)))
     }
 
+    #[doc(hidden)]
+    #[must_use]
+    pub fn was_created_again(&self) -> bool {
+        self.beginnings().iter().any(Option::is_some)
+    }
+
     /// When the document was created again after a delete. Of concurrent creations, the earliest counts.
     pub(super) fn recreated_ms(&self) -> Option<i64> {
         self.beginnings().into_iter().min().flatten()
@@ -144,6 +150,18 @@ impl JsonDocument {
         let graph = self.graph.of(&self.document);
         let merger = self.merger(None, &graph, Chooser::Lww.into());
         self.exists() && (!merger.lives.former.is_empty() || merger.carried_lives().next().is_some())
+    }
+
+    /// For each of these merged deltas, whether it edits a document that another one with the same key has replaced.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn edit_former_documents(&self, deltas: &[Delta]) -> Vec<bool> {
+        let graph = self.graph.of(&self.document);
+        let merger = self.merger(None, &graph, Chooser::Lww.into());
+        let formers = Vec::from_iter(merger.lives.former.iter().map(|lives| merger.of_lives(lives)));
+        let is_former = |edit: usize| !merger.counts(edit) && formers.iter().any(|former| former.counts(edit));
+        let last = |delta| graph.numbers(Changes::decode(delta).ok()?.last().as_slice()).pop();
+        deltas.iter().map(|delta| last(delta).is_some_and(is_former)).collect()
     }
 
     /// The former documents that have one of these edits.

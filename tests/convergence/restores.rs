@@ -71,10 +71,33 @@ fn a_stale_save_doubles_no_item_of_a_restored_document() {
             edge.settle(&mut core);
             assert_eq!(lines(&core), json!(["pump"]), "{deleted:?}");
             let [work] = &edge.offers()[..] else { panic!("{deleted:?}: {:?}", edge.stranded()) };
-            assert!(core.apply("van", work).unwrap_err().detail.contains("equal item"));
+            assert!(core.apply("van", work).unwrap_err().detail.contains("choose its fields"));
             edge.retry_all();
             edge.settle(&mut core);
             assert_eq!((lines(&core), edge.stranded().len()), (json!(["pump"]), 1), "{deleted:?}");
+        }
+    }
+}
+
+#[test]
+fn a_person_can_only_add_the_new_fields_of_a_stale_save() {
+    let form = |text: &str| Write::Put(serde_json::from_str(text).unwrap());
+    let restored = r#"{"lines": ["pump"], "parts": [{"name": "rope", "count": 1}]}"#;
+    let edited = r#"{"lines": ["pump"], "parts": [{"name": "rope", "count": 5}]}"#;
+    let extended = r#"{"lines": ["pump"], "parts": [{"name": "rope", "count": 1}], "note": "paid"}"#;
+    for (saved, expected) in [(edited, restored), (extended, extended)] {
+        for is_retried in [false, true] {
+            let (mut core, mut edge) = after_deletion(Deleted::Document);
+            edge.write(&at(), form(saved)).unwrap();
+            core.restore_document(&at(), form(restored)).unwrap();
+            edge.settle(&mut core);
+            if is_retried {
+                edge.retry_all();
+            } else {
+                assert_eq!(core.apply("van", &edge.offers()[0]).is_ok(), saved == expected);
+            }
+            edge.settle(&mut core);
+            assert_eq!(Write::Put(core.view(&at()).unwrap().0.object().unwrap()), form(expected), "{is_retried}");
         }
     }
 }

@@ -227,6 +227,40 @@ fn two_writers_who_remove_a_repeated_word_remove_it_once() {
 }
 
 #[test]
+fn a_splice_follows_its_line() {
+    let splice = |at: usize, remove: usize, insert: &str| json!({ "splice": [{ "path": "/report", "at": at, "remove": remove, "insert": insert }] });
+    let case =
+        |shared: &str, others: &str, own| example(json!({ "report": shared }), [json!({ "report": others })], [own]);
+    let list = "The pump leaks.\nCall Bob.\nOrder parts.\n";
+    case(list, "Call Bob.\nOrder parts.\nThe pump leaks.\n", splice(9, 5, "works")).is_direct_by(&DETOURS);
+    case(list, "Call Bob.\n", splice(9, 5, "works")).is_direct_by(&[Route::Epoch]);
+    case("Room 1: todo\nRoom 2: todo\n", "Room 2: todo\nRoom 1: todo\n", splice(8, 4, "done")).is_direct_by(&DETOURS);
+    case("milk\neggs\n", "milk 2 litres\neggs\n", splice(0, 5, "")).is_direct_by(&[Route::Epoch]);
+}
+
+/// The edge has heard of the second order before the epoch, so the epoch itself replaces nothing.
+#[test]
+fn the_edits_of_a_replaced_document_wait_after_a_later_epoch() {
+    let mut play = Play::new(Setup::of("lww"));
+    let splice = json!({ "splice": [{ "path": "/report", "at": 0, "insert": "zero " }] });
+    for edit in [json!({ "paid": true }), splice] {
+        play.edge.write(&at(), write_of(&edit)).unwrap();
+    }
+    play.world.core.now_ms += STEP_MS;
+    play.world.core.write(&at(), Write::Delete).unwrap();
+    play.world.core.write(&at(), write_of(&json!({ "report": "new\n" }))).unwrap();
+    play.pull();
+    play.edge.write(&at(), write_of(&json!({ "seen": true }))).unwrap();
+    play.begin_epoch();
+    play.sync();
+    let order = play.world.core.view(&at()).unwrap().0.object().unwrap();
+    assert_eq!(Value::Object(order), json!({ "report": "new\n", "seen": true }));
+    let offers = play.edge.offers();
+    assert_eq!(offers.len(), 2);
+    offers.iter().for_each(|work| play.world.core.apply(EDGE, work).unwrap());
+}
+
+#[test]
 fn a_save_that_is_sent_twice_counts_once() {
     let mut form = super::order::first();
     form["lines"].as_array_mut().unwrap().push("valve".into());

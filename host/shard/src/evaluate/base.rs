@@ -104,6 +104,7 @@ pub(super) fn find(
         engine: &*engine,
         chooser,
         text: &collection.text,
+        has_had_base: true,
     };
     Ok(Based::Rebased(rebase(&late, &present, Mode::Automatic)?))
 }

@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 use skerry_channel::creation::SelectedCreation;
 use skerry_model::document::View;
-use skerry_model::engine::{Delta, Engine};
+use skerry_model::engine::json::JsonDocument;
+use skerry_model::engine::{Delta, Engine, MergeDocument};
 use skerry_model::policy::Chooser;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{DocumentKey, Epoch, Scn};
 use skerry_store::OrderedStore;
 
 use super::removal::epoch_up_to;
-use super::{WorkingDocument, storage_problem};
+use super::{Context, WorkingDocument, storage_problem};
 use crate::shard::catalog::Collection;
 use crate::shard::read;
 
@@ -26,6 +27,16 @@ pub(super) fn may_predate(
 ) -> Result<bool, read::Error> {
     let Some(head) = read::head(rows, collection.id, key)? else { return Ok(false) };
     Ok(head.epoch != Epoch::default() || epoch_up_to(rows, (collection, key, &head), cursor)?.is_some())
+}
+
+/// Whether the restore of its collection has created a document.
+pub(super) fn is_restored(
+    (rows, context): (&dyn OrderedStore, &Context),
+    collection: &Collection,
+    key: &DocumentKey,
+) -> Result<bool, Problem> {
+    let (working, _) = WorkingDocument::load(rows, context, collection, key, None)?;
+    Ok(working.document().and_then(MergeDocument::json).is_some_and(JsonDocument::is_restored))
 }
 
 /// The document before and after a change, as its writer saw it. `None` if the change builds on one that the core lacks.

@@ -18,7 +18,7 @@ use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{CollectionId, CollectionName, DocumentKey, Origin, Timeline};
 use skerry_store::OrderedStore;
 
-use super::departed::may_predate;
+use super::departed::{is_restored, may_predate};
 use super::rights::to_document;
 use super::working_document::last_content;
 use super::{ByDocument, Context, Judged, chooser, storage_problem};
@@ -123,6 +123,9 @@ pub fn restate(
         }
         None => false,
     };
+    let is_creation =
+        present.is_some() && matches!((&refused.base, &write), (Base::None, Write::Put(_) | Write::Patch(_)));
+    let is_blind = is_blind || (is_creation && is_restored((rows, context), collection, &refused.at.key)?);
     let seen = match (if is_blind { &Base::None } else { &refused.base }, &refused.edit, &write) {
         (Base::Named(named), _, Write::Patch(Value::Object(patch))) => {
             with_named_fields(patch, &named.object()?, content.clone().or_else(|| deleted.clone()).unwrap_or_default())
@@ -163,6 +166,7 @@ pub fn restate(
         engine: &*engine,
         chooser: chooser(&collection.policy, resolver.as_ref()).for_key(refused.at.key.as_str()),
         text: &collection.text,
+        has_had_base: false,
     };
     let late = LateWrite { write: &write, seen: &seen, writer: &replica.clone().into(), time_ms: context.time_ms() };
     match rebase(&late, &present, Mode::Apply)?.map(|rebased| rebased.write) {
@@ -175,8 +179,8 @@ pub fn restate(
 /// Without a base, nobody knows which of two values is the newer one.
 fn needs_choice(others: &[String]) -> Problem {
     let detail = format!(
-        "the work cannot be applied as a whole, because it was saved while its document was outside the selectors of its edge, and has \
-         other values at {}: choose its fields, as in `skerry stranded apply ID --field /NAME`",
+        "the work cannot be applied as a whole, because it was saved while its document was deleted or outside the selectors of its edge, \
+         and has other values at {}: choose its fields, as in `skerry stranded apply ID --field /NAME`",
         others.join(", ")
     );
     Problem::new(ProblemKind::Refused, detail)

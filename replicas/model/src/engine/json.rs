@@ -139,7 +139,7 @@ pub use self::replay::three_way::merged;
 pub(crate) use self::replay::three_way::{into_fields, lookup, set};
 pub use self::runs::{ChangeRun, change_runs};
 use self::shape::Shape;
-pub(crate) use self::splice::{adds_words, merged_by_context};
+pub(crate) use self::splice::{TypedEdits, adds_words, merged_by_context};
 #[doc(hidden)]
 pub use self::splice::{as_splices, spliced};
 pub use self::splice::{merged_by_character, splices_between, texts};

@@ -9,7 +9,7 @@ use skerry_channel::creation::SelectedCreation;
 use skerry_channel::message::Collection;
 use skerry_model::DocumentKey;
 use skerry_model::document::{self, View};
-use skerry_model::engine::json::{as_splices, texts};
+use skerry_model::engine::json::{JsonDocument, as_splices, texts};
 use skerry_model::engine::rebase::{
     LateWrite, Mode, Present, Run, as_edit_of_template, changes_in_vain, edits_missing_value, named_fields, rebase,
     uncovered_values, with_added_fields, with_named_fields,
@@ -67,6 +67,7 @@ pub(super) struct PresentVersion<'a> {
     pub(super) stranded: Option<StrandedId>,
     /// Whether the core has had the document to which the change belongs.
     pub(super) has_existed: bool,
+    is_restored: bool,
     is_decided: bool,
     has_legacy_core: bool,
     protocol: Option<u16>,
@@ -92,14 +93,15 @@ impl Replica {
             rule: self.write_rule(collection),
             schema: collection.schema.as_ref(),
             resolvers: Arc::clone(&self.resolvers),
-            view,
             lacks_base: false,
             stranded: None,
             has_existed: false,
+            is_restored: view.is_some() && document.json().is_some_and(JsonDocument::is_restored),
             is_decided,
             has_legacy_core: self.identity.has_legacy_core(),
             protocol: self.identity.protocol,
             now_ms: self.now_ms(),
+            view,
         }
     }
 }
@@ -161,6 +163,7 @@ impl PresentVersion<'_> {
                 _ => self.decider.chooser(self.key),
             },
             text: self.text,
+            has_had_base: mode == Mode::Automatic && !self.lacks_base,
         };
         // The resolver is missing here, so the core decides. But it would merge a splice as a whole text, with the words of its base.
         if matches!(self.decider, Decider::Missing(_))
@@ -303,10 +306,13 @@ impl PresentVersion<'_> {
         Ok(Reapplied { seen: whole_seen(&operation, self.view.as_ref(), basis), operation, delta })
     }
 
-    /// Whether a write may be the save of a document that had left the selectors, or a further save on top of such a write.
+    /// Whether a write may be the save of a document that was restored or had left the selectors, or a further save on top of the latter.
     fn is_stale(&self, entry: &OutboxEntry) -> bool {
         let has_other_base = || self.lacks_base && self.view.is_some() && !is_as_seen(entry, self.view.as_ref());
-        SelectedCreation::in_frame(&entry.change).is_some() && (entry.saw_no_document() || has_other_base())
+        match SelectedCreation::in_frame(&entry.change) {
+            Some(_) => entry.saw_no_document() || has_other_base(),
+            None => entry.saw_no_document() && self.is_restored,
+        }
     }
 }
 
@@ -315,8 +321,8 @@ fn adding(saved: &Write, present: &View) -> Answer<Operation> {
     let fields = present.object()?;
     let added = with_added_fields(saved, &fields).map_err(|others| {
         let detail = format!(
-            "the document was outside the selectors of this edge, and has other values at {}: read it, and write the fields that are \
-             still wanted",
+            "the document was outside the selectors of this edge or deleted, and has other values at {}: read it, and write the fields \
+             that are still wanted",
             others.join(", ")
         );
         Problem::new(ProblemKind::Refused, detail)

@@ -3,7 +3,7 @@
 //!
 //! The changes of a restore have actors of their own. So linked clusters recognize them too, and every release accepts them.
 
-use automerge::ActorId;
+use automerge::{ActorId, ChangeHash};
 
 use super::JsonDocument;
 use super::actor::ActorKind;
@@ -29,21 +29,35 @@ impl Author {
 }
 
 impl JsonDocument {
+    /// Whether a restore has created the document that readers see.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_restored(&self) -> bool {
+        self.has_restored_changes() && self.is_restored_after(&[])
+    }
+
     /// The method of a new change that creates this document, although a restore has created it meanwhile. `None` for any other change.
     #[doc(hidden)]
     #[must_use]
     pub fn creation_beside_restore(&self, delta: &Delta) -> Option<CreationMethod> {
-        self.actors.keys().find(|actor| is_of_restore(actor))?;
-        let change = self.creation_in(delta)?;
-        if self.knows(&change.hash()) || !change.deps().iter().all(|seen| self.knows(seen)) {
-            return None;
-        }
-        let graph = self.graph.of(&self.document);
-        let seen = graph.past(graph.numbers(change.deps()));
-        let lives = self.merger(None, &graph, Chooser::Lww.into()).lives.shown;
-        lives.iter().find(|&&first| is_of_restore(&graph.changes[first].actor) && !graph.is_in(first, &seen))?;
+        let change = self.has_restored_changes().then(|| self.creation_in(delta))??;
+        let is_new = !self.knows(&change.hash()) && change.deps().iter().all(|seen| self.knows(seen));
         // The change does not show what a patch has removed or repeated.
         let is_put = ActorKind::of(change.actor_id()) == ActorKind::Put;
-        Some(if is_put { CreationMethod::Put } else { CreationMethod::WiderPatch })
+        let method = if is_put { CreationMethod::Put } else { CreationMethod::WiderPatch };
+        (is_new && self.is_restored_after(change.deps())).then_some(method)
+    }
+
+    /// A cheap test that most documents fail.
+    fn has_restored_changes(&self) -> bool {
+        self.actors.keys().any(is_of_restore)
+    }
+
+    /// Whether a restore has created the shown document, with a change that these heads do not include.
+    fn is_restored_after(&self, heads: &[ChangeHash]) -> bool {
+        let graph = self.graph.of(&self.document);
+        let seen = graph.past(graph.numbers(heads));
+        let lives = self.merger(None, &graph, Chooser::Lww.into()).lives.shown;
+        lives.iter().any(|&first| is_of_restore(&graph.changes[first].actor) && !graph.is_in(first, &seen))
     }
 }

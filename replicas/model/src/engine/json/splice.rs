@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::difference::{Edit, gaps, text_edits};
-use super::text::{merge_characters, new_words, with_edits};
+use super::text::{Typing, merge_characters, new_words, with_edits};
 use crate::document;
 use crate::engine::Error;
 use crate::ids::hash_field;
@@ -156,20 +156,26 @@ pub fn merged_by_character(
     merged_texts(versions, present, text, |_, [seen, wanted, present]| merge_characters(seen, present, wanted))
 }
 
-/// Like [`merged_by_character`], but an insertion stays whole, and follows the characters around it if others have moved them.
-/// `operation` has the splices between the two versions, if they are known.
+/// How typed edits are [merged by their context](merged_by_context).
+#[derive(Clone, Copy)]
+pub(crate) struct TypedEdits<'a> {
+    /// The splices, if they are known.
+    pub(crate) operation: Option<&'a Value>,
+    /// Whether an edit brings its line back if others have removed that.
+    pub(crate) revives: bool,
+}
+
+/// Like [`merged_by_character`], but an edit stays whole, and follows its line or the characters around it if others have moved them.
 pub(crate) fn merged_by_context(
     versions: [&Map<String, Value>; 2],
-    operation: Option<&Value>,
+    TypedEdits { operation, revives }: TypedEdits<'_>,
     present: Map<String, Value>,
     text: &[String],
 ) -> Option<Map<String, Value>> {
-    let splices = operation.and_then(|it| Operation::deserialize(it).ok()).map(|it| it.splice).unwrap_or_default();
+    let splices = operation.and_then(|it| Operation::deserialize(it).ok()).map(|it| it.splice);
     merged_texts(versions, present, text, |path, texts| {
-        let splices = Vec::from_iter(splices.iter().filter(|splice| splice.path == path));
-        // Removals are guessed, as those of others are. If both sides have removed one of two equal words, the guesses agree.
-        let inserts = splices.iter().any(|splice| !splice.insert.is_empty());
-        with_edits(texts, inserts.then(|| edits_of(&splices, texts[0].chars().count())))
+        let splices = splices.as_ref().map(|all| Vec::from_iter(all.iter().filter(|splice| splice.path == path)));
+        with_edits(texts, Typing { edits: splices.map(|it| edits_of(&it, texts[0].chars().count())), revives })
     })
 }
 
@@ -261,7 +267,8 @@ mod tests {
         let text = ["/body".to_owned()];
         let operation = json!({ "splice": [{ "path": "/body", "at": at, "remove": remove, "insert": insert }] });
         let typed = spliced(&operation, &text, &seen).unwrap();
-        let merged = merged_by_context([&seen, &typed], is_known.then_some(&operation), present, &text).unwrap();
+        let edits = TypedEdits { operation: is_known.then_some(&operation), revives: false };
+        let merged = merged_by_context([&seen, &typed], edits, present, &text).unwrap();
         merged["body"].as_str().unwrap().to_owned()
     }
 
@@ -306,6 +313,12 @@ mod tests {
     fn an_insertion_stays_whole_beside_a_removed_passage_that_begins_like_it() {
         assert_eq!(rebased(["w27w9w20", "w27w9"], (5, 0, "w23"), true), "w27w9w23");
         assert_eq!(rebased(["w27w9w20", "w27w9"], (5, 3, "w23"), true), "w27w9w23");
+    }
+
+    #[test]
+    fn a_replacement_follows_its_sentence_within_a_line() {
+        let texts = ["一号房：未完成。二号房：未完成。", "二号房：未完成。一号房：未完成。"];
+        assert_eq!(rebased(texts, (4, 1, "已"), true), "二号房：未完成。一号房：已完成。");
     }
 
     #[test]

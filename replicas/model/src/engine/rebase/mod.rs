@@ -33,7 +33,7 @@ use self::temporary::Branch;
 #[doc(hidden)]
 pub use self::temporary::{LateMerge, created_by};
 pub use self::temporary::{LateWrite, add_hidden_candidates, decided};
-use super::json::{JsonDocument, LastWrites, as_splices, merged_by_context, spliced, splices_between};
+use super::json::{JsonDocument, LastWrites, TypedEdits, as_splices, merged_by_context, spliced, splices_between};
 use super::{Engine, Error, Viewed, Write};
 use crate::document;
 use crate::policy::{Chooser, Conflict};
@@ -66,6 +66,8 @@ pub struct Present<'a> {
     pub chooser: Chooser<'a>,
     /// The JSON Pointers of the text fields.
     pub text: &'a [String],
+    /// Whether the document has had all that the writer saw. Otherwise a splice brings back no line, which may have refused words.
+    pub has_had_base: bool,
 }
 
 impl Present<'_> {
@@ -125,8 +127,8 @@ pub fn rebase(late: &LateWrite<'_>, present: &Present<'_>, mode: Mode) -> Result
         }
         (Write::Operation(operation), content) => {
             let typed = spliced(operation, present.text, seen)?;
-            let merged =
-                known.and_then(|known| merged_by_context([seen, &typed], Some(operation), known.clone(), present.text));
+            let edits = TypedEdits { operation: Some(operation), revives: present.has_had_base };
+            let merged = known.and_then(|known| merged_by_context([seen, &typed], edits, known.clone(), present.text));
             match (merged, content) {
                 (None, _) if mode == Mode::Apply => return Err(cannot_apply("it edits a text that was removed since")),
                 // A resolver would merge whole texts, and so bring back words that only the base has.
@@ -161,8 +163,15 @@ impl LateWrite<'_> {
         engine: &dyn Engine,
         text: &[String],
     ) -> Result<Fields, Error> {
-        let present =
-            Present { content: Some(content), deleted: None, history: None, engine, chooser: Chooser::Lww, text };
+        let present = Present {
+            content: Some(content),
+            deleted: None,
+            history: None,
+            engine,
+            chooser: Chooser::Lww,
+            text,
+            has_had_base: false,
+        };
         let Some(Rebased { write, .. }) = rebase(self, &present, Mode::Automatic)? else { return Ok(content.clone()) };
         let rebased = LateWrite { write: &write, seen: content, ..*self };
         decided(&rebased.forced_on(content, engine)?).map(Option::unwrap_or_default)

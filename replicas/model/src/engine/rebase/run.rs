@@ -146,6 +146,7 @@ mod tests {
                 engine: &engine,
                 chooser: Chooser::Lww,
                 text: &[],
+                has_had_base: true,
             };
             assert_eq!(run.rebase(&late, &present).unwrap().unwrap().write, write);
             json_patch::merge(&mut seen, &patch);

@@ -13,7 +13,7 @@ use crate::engine::json::replay::annotation::Annotation;
 use crate::engine::json::replay::three_way::{into_fields, set};
 use crate::engine::json::walk::milliseconds;
 use crate::engine::json::{
-    JsonDocument, JsonEngine, OpenQuestion, merged_by_character, merged_by_context, splices_between,
+    JsonDocument, JsonEngine, OpenQuestion, TypedEdits, merged_by_character, merged_by_context, splices_between,
 };
 use crate::engine::rebase::{LateWrite, Mode, Present, Rebased, rebase};
 use crate::engine::{Author, Basis, Error, MergeDocument as _, Write, WriteContext};
@@ -157,9 +157,10 @@ impl JsonDocument {
     ) -> Result<Rebased, Error> {
         let Edit { before, after, .. } = edit;
         let text = Vec::from_iter(self.settings.text.iter().cloned());
+        let edits = TypedEdits { operation: None, revives: true };
         // In an epoch of an earlier release, the copies must equal those of that release.
         let typed_on = |fields: &Fields| match self.has_recorded_times() {
-            true => merged_by_context([before, after.as_ref()?], None, fields.clone(), &text),
+            true => merged_by_context([before, after.as_ref()?], edits, fields.clone(), &text),
             false => merged_by_character([before, after.as_ref()?], fields.clone(), &text),
         };
         let write = after.clone().map_or(Write::Delete, Write::Put);
@@ -180,6 +181,7 @@ impl JsonDocument {
             engine: &JsonEngine { empty: self.unwritten()? },
             chooser,
             text: &text,
+            has_had_base: true,
         };
         Ok(rebase(&late, &present, Mode::Automatic)?.expect("a PUT or a delete of a document has an effect"))
     }

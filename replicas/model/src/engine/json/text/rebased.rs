@@ -1,7 +1,7 @@
 //! Carries typed edits over to a text that others have edited. The edits of others are only a guess, made by a search for differences.
 //!
-//! That search cannot describe a move, and it matches some characters by chance. So an insertion near a guessed removal goes next to the
-//! characters that its writer saw around it. In any case, a word or a tag stays out of the words and tags of others.
+//! That search cannot describe a move, and it matches some characters by chance. So an edit near a guessed removal goes to the
+//! characters that its writer saw around it. In any case, an inserted word or tag stays out of the words and tags of others.
 
 use std::cmp::Reverse;
 use std::ops::{Range, RangeInclusive};
@@ -9,18 +9,39 @@ use std::ops::{Range, RangeInclusive};
 use crate::engine::json::difference::{Edit, kept, text_edits};
 use crate::engine::json::limits::{CONTEXT_CHARACTERS_MIN, MOVE_CHARACTERS_MAX, WORD_CHARACTERS_MAX};
 
-/// `present` with the edits that have turned `base` into `typed`. If these are not `known`, a search finds them too.
-pub(in crate::engine::json) fn with_edits([base, typed, present]: [&str; 3], known: Option<Vec<Edit>>) -> String {
-    let [base, typed, present] = [base, typed, present].map(|text| Vec::from_iter(text.chars()));
-    let own = known.unwrap_or_else(|| guessed_edits(&base, &typed));
-    let texts = Texts { base: &base, present: &present, others: guessed_edits(&base, &present) };
-    let mut is_removed = vec![false; present.len()];
-    for (old, new) in kept(&texts.others, base.len()) {
-        let edit = own.get(own.partition_point(|edit| edit.old.end <= old));
-        is_removed[new] = edit.is_some_and(|edit| edit.old.contains(&old));
+/// What is known about typed edits, apart from the texts before and after them.
+pub(in crate::engine::json) struct Typing {
+    /// Without them, a search for differences finds the edits.
+    pub(in crate::engine::json) edits: Option<Vec<Edit>>,
+    /// Whether an edit brings its line back if others have removed that.
+    pub(in crate::engine::json) revives: bool,
+}
+
+/// `present` with the edits that have turned `base` into `typed`.
+pub(in crate::engine::json) fn with_edits([base, typed, present]: [&str; 3], typing: Typing) -> String {
+    // As in a direct sync, an edit follows its line. The words of a collision have no conflict to go to here.
+    let by_lines = super::merge(base, present, typed);
+    if by_lines.displaces && by_lines.collisions.is_empty() && (typing.revives || !by_lines.revives) {
+        return by_lines.text;
     }
-    let inserted = own.iter().filter(|edit| !edit.new.is_empty()).map(|edit| (&edit.old, &typed[edit.new.clone()]));
-    let mut insertions = Vec::from_iter(inserted.map(|(old, new)| (texts.place_of(old, new), new)));
+    let [base, typed, present] = [base, typed, present].map(|text| Vec::from_iter(text.chars()));
+    let texts = Texts::new(&base, &present);
+    let guessed = guessed_edits(&base, &typed);
+    // If both sides have removed one of two equal words, only their guesses agree on the word.
+    let is_shared_removal = |edit: &Edit| edit.new.is_empty() && texts.others.iter().any(|other| other.old == edit.old);
+    let own = typing.edits.filter(|_| !guessed.iter().all(is_shared_removal)).unwrap_or(guessed);
+    let mut is_removed = vec![false; present.len()];
+    let mut insertions = Vec::new();
+    for Edit { old, new } in own.into_iter().filter(|edit| !is_shared_removal(edit)) {
+        let inserted = &typed[new];
+        let place = texts.place_of(&old, inserted);
+        if present[place..].starts_with(&base[old.clone()]) && texts.is_in_doubt(old.start) {
+            is_removed[place..place + old.len()].fill(true);
+        } else {
+            texts.kept[old].iter().flatten().for_each(|at| is_removed[*at] = true);
+        }
+        insertions.push((place, inserted));
+    }
     insertions.sort_by_key(|(place, _)| *place);
     let remaining = |range: Range<usize>| range.filter(|at| !is_removed[*at]).map(|at| present[at]);
     let mut merged = String::new();
@@ -68,6 +89,7 @@ impl Boundary {
         let kind = match inserted {
             [.., last] if last.is_whitespace() => Self::WordStart,
             [first, ..] if first.is_whitespace() => Self::WordEnd,
+            [] => Self::Any,
             _ => Self::Symbols,
         };
         let has_ends = kind.is_at(inserted, 0) && kind.is_at(inserted, inserted.len());
@@ -90,19 +112,33 @@ struct Texts<'t> {
     present: &'t [char],
     /// The edits that turn `base` into `present`.
     others: Vec<Edit>,
+    /// The present position of each character of the base that these edits leave alone.
+    kept: Vec<Option<usize>>,
 }
 
-impl Texts<'_> {
+impl<'t> Texts<'t> {
+    fn new(base: &'t [char], present: &'t [char]) -> Self {
+        let others = guessed_edits(base, present);
+        let mut positions = vec![None; base.len()];
+        kept(&others, base.len()).for_each(|(old, new)| positions[old] = Some(new));
+        Self { base, present, others, kept: positions }
+    }
+
+    /// Whether others seem to have removed characters near a position of the base. They may only have moved them.
+    fn is_in_doubt(&self, at: usize) -> bool {
+        let first_near = self.others.partition_point(|edit| edit.old.end + WORD_CHARACTERS_MAX < at);
+        let mut near = self.others[first_near..].iter().take_while(|edit| edit.old.start <= at + WORD_CHARACTERS_MAX);
+        near.any(|edit| !edit.old.is_empty())
+    }
+
     /// The position in the present text for the characters that replace a range of the base.
     fn place_of(&self, old: &Range<usize>, inserted: &[char]) -> usize {
         let at = old.start;
         let earlier = self.others.partition_point(|edit| (edit.old.start, edit.old.end) <= (at, old.end));
         let guess = self.others[..earlier].last().map_or(at, |last| last.new.end + at.saturating_sub(last.old.end));
-        let first_near = self.others.partition_point(|edit| edit.old.end + WORD_CHARACTERS_MAX < at);
-        let mut near = self.others[first_near..].iter().take_while(|edit| edit.old.start <= at + WORD_CHARACTERS_MAX);
         let boundary = Boundary::of(self.base, at, inserted);
         let fits = |place: &usize| boundary.is_at(self.present, *place);
-        if fits(&guess) && near.all(|edit| edit.old.is_empty()) {
+        if fits(&guess) && !self.is_in_doubt(at) {
             return guess;
         }
         let by_context = self.place_by_context(at, around(self.present, guess).filter(fits));

@@ -28,14 +28,15 @@ pub(in crate::engine::json) fn with_edits([base, typed, present]: [&str; 3], typ
     let texts = Texts::new(&base, &present);
     let guessed = guessed_edits(&base, &typed);
     // If both sides have removed one of two equal words, only their guesses agree on the word.
-    let is_shared_removal = |edit: &Edit| edit.new.is_empty() && texts.others.iter().any(|other| other.old == edit.old);
+    let is_shared_removal = |edit: &Edit| edit.new.is_empty() && texts.is_replaced(&edit.old);
     let own = typing.edits.filter(|_| !guessed.iter().all(is_shared_removal)).unwrap_or(guessed);
     let mut is_removed = vec![false; present.len()];
     let mut insertions = Vec::new();
     for Edit { old, new } in own.into_iter().filter(|edit| !is_shared_removal(edit)) {
         let inserted = &typed[new];
         let place = texts.place_of(&old, inserted);
-        if present[place..].starts_with(&base[old.clone()]) && texts.is_in_doubt(old.start) {
+        // The removed characters may have moved together with their context.
+        if texts.is_in_doubt(old.start) && present[place..].starts_with(&base[old.clone()]) {
             is_removed[place..place + old.len()].fill(true);
         } else {
             texts.kept[old].iter().flatten().for_each(|at| is_removed[*at] = true);
@@ -122,6 +123,11 @@ impl<'t> Texts<'t> {
         let mut positions = vec![None; base.len()];
         kept(&others, base.len()).for_each(|(old, new)| positions[old] = Some(new));
         Self { base, present, others, kept: positions }
+    }
+
+    /// Whether one edit of others has removed exactly this range of the base.
+    fn is_replaced(&self, old: &Range<usize>) -> bool {
+        self.others.binary_search_by_key(&(old.start, old.end), |edit| (edit.old.start, edit.old.end)).is_ok()
     }
 
     /// Whether others seem to have removed characters near a position of the base. They may only have moved them.

@@ -7,6 +7,7 @@ use skerry_model::problem::{Problem, ProblemKind};
 
 use super::AccessService;
 use super::limits::CLAIM_BYTES_MAX;
+use crate::documents::blocked::is_blocked;
 use crate::evaluate::storage_problem;
 use crate::node::Node;
 use crate::shard::format::Format;
@@ -85,11 +86,6 @@ impl AccessService {
         self.0.node.read_index(shard).await?;
         block::in_force(&shard.state.store()).map_err(|error| storage_problem(&error))
     }
-}
-
-/// Whether a subject is blocked, as far as this node has applied.
-pub(crate) fn is_blocked(node: &Node, subject: &Subject) -> Result<bool, Problem> {
-    Ok(stored(node, subject)?.as_ref().is_some_and(Block::is_in_force))
 }
 
 fn stored(node: &Node, subject: &Subject) -> Result<Option<Block>, Problem> {

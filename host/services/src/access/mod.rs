@@ -2,7 +2,7 @@
 //! them alone.
 
 mod audit;
-pub(crate) mod blocks;
+mod blocks;
 pub(crate) mod clusters;
 pub mod edges;
 mod issuers;

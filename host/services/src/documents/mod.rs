@@ -1,7 +1,7 @@
 //! Reads and writes documents for clients: requests, one queue of writes for each document, and pages of a collection.
 
 mod batches;
-mod blocked;
+pub(crate) mod blocked;
 pub mod changes;
 mod compat;
 pub mod conflicts;

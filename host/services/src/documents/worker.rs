@@ -94,11 +94,10 @@ impl DocumentService {
         let context = &attempt.context;
         let (name, collection) = context.catalog.collection_by_id(id.0).ok_or_else(collection_deleted)?;
         let WriteEvaluation { working, effect, answers } = evaluate(attempt, collection, id, batch).await?;
-        // The writes before a refused one are evaluated again, without it.
-        let refused = |(at, write)| Some((at, self.check_queued(write).err()?));
-        if let Some((at, problem)) = batch.iter().enumerate().find_map(refused) {
-            batch[..=at].rotate_right(1);
-            return Ok(Some(vec![Err(problem)]));
+        // The writes of blocked users move to the front and get their refusals. The others are evaluated again.
+        if batch.iter().any(|write| self.check_queued(write).is_err()) {
+            batch.sort_by_cached_key(|write| self.check_queued(write).is_ok());
+            return Ok(Some(batch.iter().map_while(|write| self.check_queued(write).err()).map(Err).collect()));
         }
         let effect = effect.map(|effect| with_users(effect, batch, &answers));
         let before = working.as_ref().and_then(WorkingDocument::head).map(|head| head.version);

@@ -9,7 +9,7 @@ use skerry_model::Origin;
 use skerry_model::problem::{Problem, ProblemKind};
 
 use super::SyncService;
-use crate::access::blocks::is_blocked;
+use crate::documents::blocked::is_blocked;
 use crate::evaluate::storage_problem;
 use crate::node::Shard;
 use crate::shard::keys::block::Subject;

@@ -12,11 +12,11 @@ use skerry_model::{Secret, TokenName};
 
 use super::claims::{self, shown};
 use super::{keys, stored_issuers};
-use crate::access::blocks::is_blocked;
 use crate::access::edges::edge_of;
 use crate::access::limits::KEYS_ASK_PAUSE;
 use crate::access::quota::Quota;
 use crate::access::{AccessService, fit_older_nodes, no_ticket_secret};
+use crate::documents::blocked::is_blocked;
 use crate::messages::access::IssuerChange;
 use crate::shard::format::Format;
 use crate::shard::keys::block::{self, Subject};

@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 use skerry_host::shard::catalog::CatalogStep;
+use skerry_host::shard::catalog::restores::RestoreStep;
 use skerry_host::shard::format::Format;
+use skerry_model::Nonce;
 use skerry_model::document::View;
 use skerry_model::engine::Write;
 use skerry_model::request::Address;
@@ -77,6 +79,36 @@ fn a_stale_save_doubles_no_item_of_a_restored_document() {
             assert_eq!((lines(&core), edge.stranded().len()), (json!(["pump"]), 1), "{deleted:?}");
         }
     }
+}
+
+#[test]
+fn a_stale_save_doubles_no_item_after_further_epochs() {
+    for deleted in [Deleted::Document, Deleted::Collection] {
+        for epochs in 1..=2 {
+            let (mut core, mut edge) = after_deletion(deleted);
+            edge.write(&at(), order(&["pump", "seal"])).unwrap();
+            core.restore_document(&at(), order(&["pump"])).unwrap();
+            for _ in 0..epochs {
+                core.begin_epoch(&at()).unwrap();
+            }
+            edge.settle(&mut core);
+            assert_eq!((lines(&core), edge.stranded().len()), (json!(["pump"]), 1), "{deleted:?}, {epochs}");
+        }
+    }
+}
+
+/// Only the writes of an administrator name their restore.
+#[test]
+fn a_stale_save_doubles_no_item_that_another_writer_has_restored() {
+    let id = Nonce::from_bytes([2; 16]);
+    let fence = |step| CatalogStep::Restore { name: at().collection, step };
+    let (mut core, mut edge) = after_deletion(Deleted::Document);
+    edge.write(&at(), order(&["pump", "seal"])).unwrap();
+    core.step(&fence(RestoreStep::Begin(id)));
+    core.write(&at(), order(&["pump"])).unwrap();
+    core.step(&fence(RestoreStep::Finish(id)));
+    edge.settle(&mut core);
+    assert_eq!((lines(&core), edge.stranded().len()), (json!(["pump"]), 1));
 }
 
 #[test]

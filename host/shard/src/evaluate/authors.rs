@@ -29,10 +29,13 @@ impl Context {
 }
 
 impl<'a> WriteRights<'a> {
-    /// The core, as the author of a write with these rights.
+    /// The core, as the author of a write with these rights. Only an administrator's writes name their restore, so all writes
+    /// count as part of an open one.
     pub(super) fn author(self) -> Cow<'a, Author> {
         let core = self.context.core_in(self.collection);
-        if self.checks.restore.is_some() { Cow::Owned(core.into_owned().restoring()) } else { core }
+        let catalog = &self.context.catalog;
+        let is_open = |name| catalog.collection(name).is_some_and(|restored| restored.id == self.collection.id);
+        if catalog.restores.open().keys().any(is_open) { Cow::Owned(core.into_owned().restoring()) } else { core }
     }
 }
 

@@ -306,7 +306,8 @@ impl PresentVersion<'_> {
         Ok(Reapplied { seen: whole_seen(&operation, self.view.as_ref(), basis), operation, delta })
     }
 
-    /// Whether a write may be the save of a document that was restored or had left the selectors, or a further save on top of the latter.
+    /// Whether a write may be the save of an old form. That is so if the edge had no document, because it had left the selectors or was
+    /// deleted before a restore. A further save of a document outside the selectors is stale too, if the first one was refused.
     fn is_stale(&self, entry: &OutboxEntry) -> bool {
         let has_other_base = || self.lacks_base && self.view.is_some() && !is_as_seen(entry, self.view.as_ref());
         match SelectedCreation::in_frame(&entry.change) {

@@ -90,6 +90,7 @@ impl JsonDocument {
         self.recreated_ms().is_some_and(|time| earlier.beginnings().into_iter().all(|other| other < Some(time)))
     }
 
+    /// Whether any of the shown creations has followed a delete. [`Self::recreated_ms`] needs all of them to.
     #[doc(hidden)]
     #[must_use]
     pub fn was_created_again(&self) -> bool {
@@ -158,7 +159,7 @@ impl JsonDocument {
     pub fn edit_former_documents(&self, deltas: &[Delta]) -> Vec<bool> {
         let graph = self.graph.of(&self.document);
         let merger = self.merger(None, &graph, Chooser::Lww.into());
-        let formers = Vec::from_iter(merger.lives.former.iter().map(|lives| merger.of_lives(lives)));
+        let formers = Vec::from_iter(merger.former_documents());
         let is_former = |edit: usize| !merger.counts(edit) && formers.iter().any(|former| former.counts(edit));
         let last = |delta| graph.numbers(Changes::decode(delta).ok()?.last().as_slice()).pop();
         deltas.iter().map(|delta| last(delta).is_some_and(is_former)).collect()
@@ -170,8 +171,7 @@ impl JsonDocument {
         let merger = self.merger(None, &graph, Chooser::Lww.into());
         let mut edits = graph.numbers(edits);
         edits.retain(|edit| graph.changes[*edit].is_edit);
-        let formers = merger.lives.former.iter().map(|lives| merger.of_lives(lives));
-        let edited = formers.filter(|former| edits.iter().any(|edit| former.counts(*edit)));
+        let edited = merger.former_documents().filter(|former| edits.iter().any(|edit| former.counts(*edit)));
         edited.map(|former| former.value(&*former.document()?)).collect()
     }
 

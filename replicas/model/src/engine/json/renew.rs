@@ -54,6 +54,8 @@ struct OpenValue<'a> {
 struct EpochStart {
     /// The time of a re-creation, by which an edge can tell whether its unsent edits belong to the deleted document.
     recreated_ms: Option<i64>,
+    /// See [`JsonDocument::is_restored`].
+    is_restored: bool,
     times: RecordedTimes,
 }
 
@@ -183,7 +185,11 @@ impl JsonDocument {
     pub(super) fn rewritten(&self, context: &WriteContext<'_>, chooser: Chooser<'_>) -> Result<Option<Self>, Error> {
         self.read(None, chooser.into(), |walked, merger| {
             let mut next = self.unwritten()?;
-            let start = EpochStart { recreated_ms: self.recreated_ms(), times: self.last_writes(chooser).record() };
+            let start = EpochStart {
+                recreated_ms: self.recreated_ms(),
+                is_restored: self.is_restored(),
+                times: self.last_writes(chooser).record(),
+            };
             let is_complete = match merger {
                 Some(merger) => next.copy_tree(merger, &walked.places, &start, context)?,
                 None => {
@@ -283,10 +289,11 @@ impl JsonDocument {
         write: impl FnOnce(&mut Draft<'_, '_>) -> Result<(), AutomergeError>,
     ) -> Result<Option<ChangeHash>, Error> {
         let write = |draft: &mut Draft<'_, '_>| write(draft).and_then(|()| start.times.write(draft.transaction));
-        match start.recreated_ms {
-            Some(time_ms) => self.change(None, ChangeMark::Begins, &WriteContext { time_ms, ..*context }, write),
-            None => self.change(None, ChangeMark::None, context, write),
-        }
+        let restorer = start.is_restored.then(|| context.author.clone().restoring());
+        let author = restorer.as_ref().unwrap_or(context.author);
+        let time_ms = start.recreated_ms.unwrap_or(context.time_ms);
+        let mark = if start.recreated_ms.is_some() { ChangeMark::Begins } else { ChangeMark::None };
+        self.change(None, mark, &WriteContext { author, time_ms, ..*context }, write)
     }
 
     /// Makes one change, even an empty one, and returns its hash. `None` if it would be too long.

@@ -1,7 +1,8 @@
 //! Documents that the restore of a collection has created again. A form can outlast their deletion, and its save then looks like a
 //! concurrent creation. Merging the two would double the lists that both have.
 //!
-//! The changes of a restore have actors of their own. So linked clusters recognize them too, and every release accepts them.
+//! The changes of a restore have actors of their own, and so has the first change of each later epoch. So linked clusters recognize
+//! them too, and every release accepts them.
 
 use automerge::{ActorId, ChangeHash};
 

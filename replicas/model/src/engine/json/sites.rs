@@ -125,7 +125,7 @@ impl Merger<'_> {
     /// The deleted documents under this key that have edits which no delete has seen.
     pub(crate) fn former_lives(&self) -> Result<Vec<Candidate>, Error> {
         let mut candidates: Vec<_> = self.carried_lives().cloned().collect();
-        for former in self.lives.former.iter().take(VARIANTS_MAX).map(|lives| self.of_lives(lives)) {
+        for former in self.former_documents().take(VARIANTS_MAX) {
             let (document, mut variants) = (former.document()?, Vec::new());
             let value = Walk::new(&former).candidate(|walk| walk.object(&document), &mut variants)?;
             candidates.extend(former.last_edit().map(|edit| self.candidate(edit, value)).into_iter().chain(variants));

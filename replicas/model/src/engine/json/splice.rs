@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::difference::{Edit, gaps, text_edits};
-use super::text::{Typing, merge_characters, new_words, with_edits};
+use super::text::{merge_characters, new_words, with_edits};
 use crate::document;
 use crate::engine::Error;
 use crate::ids::hash_field;
@@ -175,7 +175,7 @@ pub(crate) fn merged_by_context(
     let splices = operation.and_then(|it| Operation::deserialize(it).ok()).map(|it| it.splice);
     merged_texts(versions, present, text, |path, texts| {
         let splices = splices.as_ref().map(|all| Vec::from_iter(all.iter().filter(|splice| splice.path == path)));
-        with_edits(texts, Typing { edits: splices.map(|it| edits_of(&it, texts[0].chars().count())), revives })
+        with_edits(texts, splices.map(|it| edits_of(&it, texts[0].chars().count())), revives)
     })
 }
 

@@ -66,7 +66,8 @@ pub struct Present<'a> {
     pub chooser: Chooser<'a>,
     /// The JSON Pointers of the text fields.
     pub text: &'a [String],
-    /// Whether the document has had all that the writer saw. Otherwise a splice brings back no line, which may have refused words.
+    /// Whether the core has accepted every change that the writer saw. Only then may a splice bring back a line that the document
+    /// lacks, because otherwise that line may come from a refused change.
     pub has_had_base: bool,
 }
 

@@ -1,5 +1,7 @@
 //! Reads the effect of changes in one epoch, and writes it to a version of another one.
 
+use std::cell::LazyCell;
+
 use automerge::{ChangeHash, ChangeMetadata, ReadDoc};
 use serde_json::{Map, Value};
 
@@ -158,8 +160,9 @@ impl JsonDocument {
         let Edit { before, after, .. } = edit;
         let text = Vec::from_iter(self.settings.text.iter().cloned());
         let edits = TypedEdits { operation: None, revives: true };
+        let has_times = LazyCell::new(|| self.has_recorded_times());
         // In an epoch of an earlier release, the copies must equal those of that release.
-        let typed_on = |fields: &Fields| match self.has_recorded_times() {
+        let typed_on = |fields: &Fields| match *has_times {
             true => merged_by_context([before, after.as_ref()?], edits, fields.clone(), &text),
             false => merged_by_character([before, after.as_ref()?], fields.clone(), &text),
         };
@@ -177,7 +180,7 @@ impl JsonDocument {
         let present = Present {
             content: Some(present),
             deleted: None,
-            history: (precedence == Precedence::ByTime && is_contested && self.has_recorded_times()).then_some(self),
+            history: (precedence == Precedence::ByTime && is_contested && *has_times).then_some(self),
             engine: &JsonEngine { empty: self.unwritten()? },
             chooser,
             text: &text,

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use self::lines::{Added, Fate, Side};
-pub(super) use self::rebased::{Typing, with_edits};
+pub(super) use self::rebased::with_edits;
 pub(super) use self::words::new_words;
 use super::difference::{Edit, edits, text_edits};
 use super::limits::COLLISIONS_MAX;

@@ -9,27 +9,28 @@ use std::ops::{Range, RangeInclusive};
 use crate::engine::json::difference::{Edit, kept, text_edits};
 use crate::engine::json::limits::{CONTEXT_CHARACTERS_MIN, MOVE_CHARACTERS_MAX, WORD_CHARACTERS_MAX};
 
-/// What is known about typed edits, apart from the texts before and after them.
-pub(in crate::engine::json) struct Typing {
-    /// Without them, a search for differences finds the edits.
-    pub(in crate::engine::json) edits: Option<Vec<Edit>>,
-    /// Whether an edit brings its line back if others have removed that.
-    pub(in crate::engine::json) revives: bool,
-}
-
-/// `present` with the edits that have turned `base` into `typed`.
-pub(in crate::engine::json) fn with_edits([base, typed, present]: [&str; 3], typing: Typing) -> String {
-    // As in a direct sync, an edit follows its line. The words of a collision have no conflict to go to here.
+/// `present` with the edits that have turned `base` into `typed`. A search for differences finds them, unless they are `known`.
+/// With `revives`, an edit brings its line back if others have removed that.
+pub(in crate::engine::json) fn with_edits(
+    [base, typed, present]: [&str; 3],
+    known: Option<Vec<Edit>>,
+    revives: bool,
+) -> String {
+    // If others have moved an edited line, the merge by lines follows it, as a direct sync does. But where both sides have changed
+    // the same words, that merge drops the words of one side, and no conflict would list them here.
     let by_lines = super::merge(base, present, typed);
-    if by_lines.displaces && by_lines.collisions.is_empty() && (typing.revives || !by_lines.revives) {
+    if by_lines.displaces && by_lines.collisions.is_empty() && (revives || !by_lines.revives) {
         return by_lines.text;
     }
     let [base, typed, present] = [base, typed, present].map(|text| Vec::from_iter(text.chars()));
     let texts = Texts::new(&base, &present);
-    let guessed = guessed_edits(&base, &typed);
     // If both sides have removed one of two equal words, only their guesses agree on the word.
     let is_shared_removal = |edit: &Edit| edit.new.is_empty() && texts.is_replaced(&edit.old);
-    let own = typing.edits.filter(|_| !guessed.iter().all(is_shared_removal)).unwrap_or(guessed);
+    let own = match known {
+        Some(_) if typed.len() < base.len() && guessed_edits(&base, &typed).iter().all(is_shared_removal) => Vec::new(),
+        Some(known) => known,
+        None => guessed_edits(&base, &typed),
+    };
     let mut is_removed = vec![false; present.len()];
     let mut insertions = Vec::new();
     for Edit { old, new } in own.into_iter().filter(|edit| !is_shared_removal(edit)) {

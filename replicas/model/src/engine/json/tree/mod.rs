@@ -218,6 +218,11 @@ impl<'a> Merger<'a> {
         Self { lives, steps, ..Self::new(self.reader, self.graph, self.rules, self.text, &[]) }
     }
 
+    /// The same for each document that the shown one has replaced.
+    pub(crate) fn former_documents(&self) -> impl Iterator<Item = Self> {
+        self.lives.former.iter().map(|lives| self.of_lives(lives))
+    }
+
     /// Whether the edits behind a settlement or a blind write are decided again. Under `json`, readers see what Automerge
     /// clients see.
     pub(crate) fn replays(&self) -> bool {

@@ -113,11 +113,20 @@ impl LinkService {
         let merged: Vec<_> = stream::iter(merges).buffer_unordered(LINK_MERGES_AT_ONCE).try_collect().await?;
         merged.into_iter().flatten().for_each(|(at, outcome)| outcomes[at] = Some(outcome));
         let outcomes: Vec<_> = outcomes.into_iter().map(|outcome| outcome.expect("each part was merged")).collect();
-        for ((_, document), _) in
-            documents.iter().zip(&outcomes).filter(|(_, outcome)| **outcome == MergeOutcome::OtherView)
-        {
-            count(&self.counts.other_views, 1);
-            self.plugins.report_other_view(&document.address()).await;
+        for ((_, document), outcome) in documents.iter().zip(&outcomes) {
+            tracing::trace!(
+                cluster = %from.cluster,
+                at = %document.address(),
+                group = document.group(),
+                via = ?document.via,
+                from.is_piece,
+                ?outcome,
+                "a document has arrived over a link"
+            );
+            if *outcome == MergeOutcome::OtherView {
+                count(&self.counts.other_views, 1);
+                self.plugins.report_other_view(&document.address()).await;
+            }
         }
         Ok(outcomes)
     }

@@ -145,8 +145,11 @@ impl Ledger {
 
     /// Notes a loss. `losers` are all clusters that have lost data so far, and `left` is what the remaining nodes show.
     pub(crate) fn lose(&mut self, loss: &Loss, losers: &[Witness], left: &[Shown]) {
-        for entry in self.entries.values_mut() {
+        for (write, entry) in &mut self.entries {
             let lacking: Vec<_> = left.iter().map(|shown| entry.lacking(shown)).collect();
+            if lacking.iter().any(|marks| !marks.is_empty()) {
+                tracing::debug!(write, ?loss, ?lacking, "remaining nodes lack parts of a write");
+            }
             entry.was_partial |= lacking.iter().any(|marks| (1..entry.marks.len()).contains(&marks.len()));
             let (lost, kept): (Vec<_>, Vec<_>) =
                 entry.marks.iter().partition(|mark| lacking.iter().all(|it| it.contains(mark)));

@@ -29,6 +29,7 @@ use skerry_api::bodies::{NewLink, Replica, ReplicaState};
 use skerry_host::documents::sweep::Retention;
 use skerry_host::limits::{CLOCK_JUMP_DOUBTED, CLOCK_TOLD_EVERY};
 use skerry_host::links::LinkOptions;
+use skerry_host::node::Node;
 use skerry_model::ClusterId;
 use skerry_model::env::Clock as _;
 
@@ -42,6 +43,7 @@ use super::storm::Storm;
 use super::{COMPARE_EVERY, Company, Failure, HEAL_US_MAX, Report, Setup, World};
 use crate::checkers::jobs::JOBS;
 use crate::checkers::ledger::ListingCause;
+use crate::checkers::loss::Loss;
 use crate::cities::CITIES;
 
 /// The longest time between two commands, in microseconds.
@@ -122,6 +124,8 @@ struct Cities {
     storm: Option<Storm>,
     /// The ids of the clusters, by their numbers. Empty until they are linked.
     ids: Vec<ClusterId>,
+    /// A destroyed cluster of whose removal some node has not heard yet.
+    unheard_removal: Option<ClusterId>,
     lines: Lines,
     customers: Customers,
     /// What the operator has done, for error reports.
@@ -140,7 +144,7 @@ impl Cities {
         });
         let mut world = worlds.next().expect("a world has a cluster");
         world.linked = worlds.map(|other| (other, None)).collect();
-        Self { world, storm: None, ids: Vec::new(), lines, customers, diary: Vec::new(), random }
+        Self { world, storm: None, ids: Vec::new(), unheard_removal: None, lines, customers, diary: Vec::new(), random }
     }
 
     /// Founds the clusters, and lets them live.
@@ -278,7 +282,17 @@ impl Cities {
 
     fn tick(&mut self) -> Result<(), String> {
         self.storm.iter_mut().for_each(|storm| self.world.stir(storm));
+        self.note_heard_removal();
         self.world.tick()
+    }
+
+    /// Until a node hears of a removal, it merges the last answers of the lost cluster. They may be pieces of a backlog.
+    fn note_heard_removal(&mut self) {
+        let has_heard = |node: Node, lost| node.shards().iter().all(|it| it.state.catalog().links.other(lost).is_err());
+        let is_heard = |lost: &mut ClusterId| self.world.nodes().all(|node| has_heard(node, *lost));
+        if self.unheard_removal.take_if(is_heard).is_some() {
+            self.world.note_loss(&Loss::Other, &[]);
+        }
     }
 
     /// Pauses the faults of all nodes and lines, while clients go on. Without that, a world would spend most of its time waiting

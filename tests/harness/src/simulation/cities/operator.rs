@@ -207,7 +207,9 @@ impl Cities {
         world.faults.add(FaultKind::ClusterRemoved);
         world.note_lost_writes(&Loss::Other);
         self.allow_rival_epochs();
-        self.remove(cluster)
+        self.remove(cluster)?;
+        self.unheard_removal = Some(cluster);
+        Ok(())
     }
 
     /// Removes a cluster. The one in front becomes the home of its collections.

@@ -284,6 +284,15 @@ pub trait Principals: Send + Sync + 'static {
         future::ready(Ok(())).boxed()
     }
 
+    /// Names one cause of a [revocation](Self::is_revoked).
+    ///
+    /// # Errors
+    /// A problem if the user of this principal is blocked.
+    #[doc(hidden)]
+    fn check_unblocked(&self, _principal: &Principal) -> Result<(), Problem> {
+        Ok(())
+    }
+
     /// Whether the token of somebody who was found before has been revoked, has expired, or has other rights now.
     ///
     /// # Errors
@@ -315,6 +324,10 @@ impl Principals for WithAdmin {
 
     fn be_recent(&self) -> BoxFuture<'_, Result<(), Problem>> {
         self.others.be_recent()
+    }
+
+    fn check_unblocked(&self, principal: &Principal) -> Result<(), Problem> {
+        self.others.check_unblocked(principal)
     }
 
     fn is_revoked(&self, principal: &Principal) -> Result<bool, Problem> {
@@ -437,8 +450,8 @@ impl Tenure {
         if !self.0.principals.is_revoked(&self.0.principal)? {
             return Ok(());
         }
-        let detail = "the token has expired, its issuer or key has changed, or its user is blocked: get a new one from \
-                      the provider";
+        self.0.principals.check_unblocked(&self.0.principal)?;
+        let detail = "the token has expired, or its issuer or key has changed: get a new one from the provider";
         Err(self.0.principal.user().map_or_else(unknown_token, |_| Problem::new(ProblemKind::Unauthenticated, detail)))
     }
 }

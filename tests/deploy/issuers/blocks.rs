@@ -47,6 +47,7 @@ fn a_blocked_user_loses_tokens_tickets_and_streams_at_every_node() {
     await_error(&edge, "blocked");
     assert!(core.operator(&["get", "items", "ann/1"]).is_err());
     contains(core.operator(&["user", "list"]).unwrap(), "app:ann");
+    assert_eq!(listed(&core, "phone")["state"], "blocked");
     contains(core.operator(&["audit"]).unwrap(), "PUT /v1/blocked-users/app:ann");
 
     core.operator(&["user", "unblock", "app:ann"]).unwrap();
@@ -89,6 +90,18 @@ fn a_write_that_waits_for_a_lock_does_not_outlast_the_block_of_its_user() {
     core.operator(&["user", "block", "app:ann"]).unwrap();
     contains(write.hear("}"), "HTTP/1.1 401");
     assert!(core.operator(&["get", "items", "ann/1"]).is_err());
+}
+
+#[test]
+fn a_request_that_a_block_cuts_off_learns_the_cause() {
+    let (core, provider) = start(1, &[]);
+    let headers = "Content-Type: application/json\r\nContent-Length: 2\r\nExpect: 100-continue\r\n";
+    let request = "PUT /v1/collections/items/documents/ann%2F1";
+    let mut write = RawRequest::begin(&core.cluster.url(0), request, &provider.token(json!({})), headers);
+    write.hear("100 Continue");
+    core.operator(&["user", "block", "app:ann"]).unwrap();
+    write.0.write_all(b"{}").unwrap();
+    contains(write.hear("}"), "has blocked the user app:ann");
 }
 
 /// The request arrives while the node is alone, and waits for the others.

@@ -54,7 +54,10 @@ fn unnamed_files_and_copies_count_until_they_are_erased() {
     };
     assert_eq!(upload(&core, &ann, "ann/unnamed")["attachment"], name);
     assert_eq!([&name_in("1")["status"], &name_in("copy")["status"]], [&Value::Null; 2]);
-    contains(explain(&core, &ann), "the user app:ann has stored 900.0 KiB of 1000.0 KiB");
+    for command in ["block", "unblock"] {
+        core.operator(&["user", command, "app:ann"]).unwrap();
+        contains(explain(&core, &ann), "the user app:ann has stored 900.0 KiB of 1000.0 KiB");
+    }
 
     for refused in [upload(&core, &ann, "ann/4"), name_in("second-copy")] {
         assert_eq!(refused["status"], 422, "{refused}");

@@ -194,7 +194,7 @@ async fn set_blocked(
     Named(name): Named<Origin>,
     blocked: bool,
 ) -> Result<Json<WithSelectors<Replica>>, ProblemResponse> {
-    let Services { node, access, sync, .. } = &services;
+    let Services { access, sync, .. } = &services;
     let mut known = known_edges(&services).await?;
     let is_enrolled_as = |enrolled: &Origin| *enrolled == name || name.is_copy_of(enrolled);
     let has_key = known.iter().any(|(enrolled, edge)| edge.stored.is_some() && is_enrolled_as(enrolled));
@@ -211,7 +211,7 @@ async fn set_blocked(
     if has_key {
         edge.stored = Some(access.block(name.clone(), blocked).await?);
     }
-    Ok(Json(edge.describe(name, sync, node.clock().now_ms())?))
+    Ok(Json(edge.describe(name, &services)?))
 }
 
 /// Identifies a replica in the steps that steer it.
@@ -265,7 +265,7 @@ fn describe_node(cluster: &Cluster, member: &Member) -> Replica {
 
 async fn edges(services: &Services) -> Result<Vec<WithSelectors<Replica>>, Problem> {
     let present = known_edges(services).await?.into_iter().filter(|(_, edge)| !edge.control.is_removed);
-    present.map(|(name, edge)| edge.describe(name, &services.sync, services.node.clock().now_ms())).collect()
+    present.map(|(name, edge)| edge.describe(name, services)).collect()
 }
 
 /// All edges that were enrolled, steered or blocked, or that a node has heard of since its start.
@@ -297,7 +297,12 @@ struct KnownEdge {
 }
 
 impl KnownEdge {
-    fn describe(self, name: Origin, sync: &SyncService, now_ms: u64) -> Result<WithSelectors<Replica>, Problem> {
+    fn describe(
+        self,
+        name: Origin,
+        Services { node, access, sync, .. }: &Services,
+    ) -> Result<WithSelectors<Replica>, Problem> {
+        let now_ms = node.clock().now_ms();
         let Self { stored, mut contact, control, is_name_blocked } = self;
         let user = match contact.as_mut().and_then(SyncService::take_user) {
             None if stored.is_none() => {
@@ -311,6 +316,14 @@ impl KnownEdge {
         let silence = contact.as_ref().map(|contact| Duration::from_millis(now_ms.saturating_sub(contact.at_ms)));
         let (state, advice) = match lag {
             _ if blocked => (ReplicaState::Blocked, Some(format!("`skerry replica unblock {name}` admits it again"))),
+            _ if let Some(user) = &user
+                && access.is_user_blocked(user)? =>
+            {
+                (
+                    ReplicaState::Blocked,
+                    Some(format!("its user {user} is blocked: `skerry user unblock` admits it again")),
+                )
+            }
             _ if control.is_paused => {
                 (ReplicaState::Paused, Some(format!("`skerry replica resume {name}` lets it sync again")))
             }

@@ -77,6 +77,15 @@ impl AccessService {
         is_refused.unwrap_or(false)
     }
 
+    /// Whether the user with this name is blocked, as far as this node has applied.
+    ///
+    /// # Errors
+    /// A problem if the block cannot be read.
+    #[doc(hidden)]
+    pub fn is_user_blocked(&self, name: &str) -> Result<bool, Problem> {
+        parse_user(name).map_or(Ok(false), |(_, user)| is_blocked(&self.0.node, &Subject::User(user)))
+    }
+
     /// All blocks that are in force.
     ///
     /// # Errors

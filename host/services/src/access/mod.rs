@@ -458,6 +458,10 @@ impl Principals for AccessService {
         self.0.node.be_recent(self.0.node.catalog_shard(), ACCESS_STALENESS_MAX).boxed()
     }
 
+    fn check_unblocked(&self, principal: &Principal) -> Result<(), Problem> {
+        principal.user().map_or(Ok(()), |user| self.check_user(user))
+    }
+
     fn is_revoked(&self, principal: &Principal) -> Result<bool, Problem> {
         let now = self.0.node.clock().now_ms();
         match &principal.proof {

@@ -107,12 +107,16 @@ impl AccessService {
     /// Refuses a sender who is a blocked user.
     pub(in crate::access) async fn unless_blocked(&self, sender: Principal) -> Result<Principal, Problem> {
         let Some(user) = sender.user() else { return Ok(sender) };
-        let subject = Subject::User(user.clone());
-        self.0.node.catalog_shard().state.store().prefetch(vec![block::key(&subject)]).await;
-        if is_blocked(&self.0.node, &subject)? {
+        self.0.node.catalog_shard().state.store().prefetch(vec![block::key(&Subject::User(user.clone()))]).await;
+        self.check_user(user).map(|()| sender)
+    }
+
+    /// Fails if the user is blocked.
+    pub(in crate::access) fn check_user(&self, user: &User) -> Result<(), Problem> {
+        if is_blocked(&self.0.node, &Subject::User(user.clone()))? {
             return Err(invalid(format!("an administrator has blocked the user {user}")));
         }
-        Ok(sender)
+        Ok(())
     }
 
     /// Says which rights a token gets, and why.
@@ -133,11 +137,14 @@ impl AccessService {
                 });
             }
         }
+        // The files of a blocked user count too.
+        if let Ok(Some((user, _))) = self.bearer(token, self.0.node.clock().now_ms()).await
+            && let Some(quota) = Quota::of(&user)
+        {
+            explanation.reasons.push(quota.describe(&self.0.node).await?);
+        }
         match self.find(token, Freshness::Any).await {
             Ok(Some(sender)) => {
-                if let Some(quota) = Quota::of(&sender) {
-                    explanation.reasons.push(quota.describe(&self.0.node).await?);
-                }
                 (explanation.sender, explanation.may) = (Some(sender.to_string()), sender.rights.list().to_vec())
             }
             Ok(None) => explanation.refusal = Some("the token is unknown, revoked or expired".to_owned()),

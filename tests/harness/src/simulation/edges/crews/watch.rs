@@ -111,8 +111,12 @@ impl ShardWatch {
             let mut adopts = !is_complete || self.reached == 0;
             for found in versions.into_iter().rev() {
                 let epoch = if found.id == head.version { head.epoch } else { found.version.epoch };
-                let version =
+                let mut version =
                     describe(&rows, (id, &at.key), &Head { version: found.id, epoch, ..head }, &found, checks, company);
+                // The versions that have brought the candidates of a conflict may be unknown.
+                if adopts && found.id == head.version && version.conflicts > 0 {
+                    version.marks.extend(marks_at(node, &at));
+                }
                 tracing::info!(key, ?version, "a job has a new version");
                 note_features(company, &key, job, &version, &found);
                 job.newest = Some((found.id, epoch));

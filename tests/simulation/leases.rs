@@ -85,6 +85,7 @@ fn a_follower_with_a_grant_sees_an_acknowledged_file() {
             suppliers: Vec::new(),
             last_named: None,
             uploader: None,
+            began_at: None,
             vouched: std::collections::BTreeSet::new(),
         };
         services.node.log(shard, RepeatableEffect::File(Box::new(FileChange::Put(file.clone())))).await.unwrap();

@@ -177,6 +177,7 @@ impl AttachmentService {
                 shard,
                 id: request.document.clone(),
                 as_of: NEWEST,
+                began_at: shard.state.progress().scn,
                 quota: Quota::of_writer(&self.node, &request.requester.writer)?,
             };
             let has_file = match holder.row(request.name).await? {

@@ -59,6 +59,8 @@ pub(super) struct Holder<'a> {
     pub(super) shard: &'a Shard,
     pub(super) id: DocumentId,
     pub(super) as_of: VersionId,
+    /// The SCN of the shard when the request began.
+    pub(super) began_at: Scn,
     /// Of the user for whom files are stored.
     pub(super) quota: Option<Quota>,
 }
@@ -173,7 +175,8 @@ impl AttachmentService {
             FileUser::Client(sender) => Quota::of(sender),
             FileUser::Core => None,
         };
-        Ok(Holder { service: self, sender, shard, id: (collection, at.key.clone()), at, as_of, quota })
+        let began_at = shard.state.progress().scn;
+        Ok(Holder { service: self, sender, shard, id: (collection, at.key.clone()), at, as_of, began_at, quota })
     }
 }
 
@@ -231,6 +234,7 @@ impl Holder<'_> {
             last_named: None,
             vouched: BTreeSet::new(),
             uploader: None,
+            began_at: (self.shard.state.catalog().format >= Format::CUSTODY).then_some(self.began_at),
         })
     }
 

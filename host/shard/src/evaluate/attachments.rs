@@ -195,7 +195,7 @@ impl NameHistory {
         let is_new = !self.has_named(name)
             && row.is_none_or(|row| row.last_named.is_none())
             && match (row, self.searched) {
-                (Some(row), Searched::Since(since)) => since.millis() <= row.upload.began_ms,
+                (Some(row), Searched::Since(since)) => row.began_after(since),
                 (None, Searched::Since(_)) | (_, Searched::Found | Searched::All) => true,
             };
         // One party may upload a file, and another one write its name for the first time.
@@ -410,4 +410,42 @@ pub fn check_applied_files(
 pub fn names_in_report(report: &ConflictReport) -> impl Iterator<Item = Attachment> {
     let candidates = report.conflicts.iter().flat_map(|conflict| &conflict.candidates);
     candidates.flat_map(|reported| Attachment::named_in_value(&reported.candidate.value))
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use skerry_model::attachment::PartList;
+    use skerry_model::{CollectionId, Timeline};
+
+    use super::*;
+    use crate::shard::keys::attachment::{FileState, Upload};
+
+    /// The deleted versions may have named the file for other readers.
+    #[test]
+    fn a_file_is_new_only_if_all_versions_since_its_upload_are_known() {
+        let list = PartList(Bytes::from_static(&[10; 32]));
+        let row = StoredFile {
+            document: (CollectionId::new(1), "order".parse().unwrap()),
+            name: list.name(300).unwrap(),
+            list,
+            // The clock of the uploading node is ahead.
+            upload: Upload { timeline: Timeline::from_bytes([1; 16]), began_ms: u64::MAX, random: 0, document: None },
+            objects: vec![0],
+            state: FileState::InUse,
+            floor: VersionId::ZERO,
+            revision: Scn::from_bits(21),
+            suppliers: vec!["office".to_owned()],
+            last_named: None,
+            vouched: BTreeSet::new(),
+            uploader: None,
+            began_at: Some(Scn::from_bits(20)),
+        };
+        let verdicts = [20, 22].map(|oldest| {
+            let searched = Searched::Since(Scn::from_bits(oldest));
+            let history = NameHistory { named: BTreeSet::new(), readable: BTreeSet::new(), searched };
+            history.judge("technician", &row.name, Some(&row), false)
+        });
+        assert_eq!(verdicts, [NameVerdict::Allowed, NameVerdict::Hidden]);
+    }
 }

@@ -164,6 +164,7 @@ fn stored_file(state: FileState) -> StoredFile {
         suppliers: Vec::new(),
         last_named: None,
         uploader: None,
+        began_at: None,
         vouched: std::collections::BTreeSet::new(),
     }
 }

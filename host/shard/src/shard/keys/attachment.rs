@@ -83,6 +83,9 @@ pub struct StoredFile {
     /// The writer who has begun the upload, and against whose quota the file counts. Since format 17.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uploader: Option<WriterHash>,
+    /// The SCN of the shard when the upload began. Since format 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub began_at: Option<Scn>,
 }
 
 /// Has no effect unless the row has the revision of the file.
@@ -106,6 +109,12 @@ impl StoredFile {
     #[must_use]
     pub fn is_complete(&self) -> bool {
         !self.objects.is_empty() && self.state != FileState::Deleting
+    }
+
+    /// Whether the upload began after the version with this SCN. An older row has only the clock of the uploading node, which may be ahead.
+    #[must_use]
+    pub fn began_after(&self, scn: Scn) -> bool {
+        self.began_at.map_or(scn.millis() <= self.upload.began_ms, |began| scn <= began)
     }
 
     #[must_use]

@@ -111,6 +111,11 @@ struct MadeNode {
     key: PathBuf,
 }
 
+/// With the library's default curve, P-384, a handshake costs a node several times as much.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+}
+
 impl Certificates {
     pub(super) fn run(&self, output: Output) -> Result<(), Error> {
         std::fs::create_dir_all(&self.out).map_err(|source| Error::File { path: self.out.clone(), source })?;
@@ -124,7 +129,7 @@ impl Certificates {
         let mut nodes = Vec::with_capacity(self.nodes.len());
         for node in &self.nodes {
             let (certificate, key) = files(&self.out, &format!("node-{}", node.id));
-            let pair = KeyPair::generate()?;
+            let pair = new_key()?;
             let signed = self.node_params(node)?.signed_by(&pair, &issuer)?;
             write_new(&key, &pair.serialize_pem(), PRIVATE)?;
             write_new(&certificate, &(signed.pem() + &chain), PUBLIC)?;
@@ -144,7 +149,7 @@ impl Certificates {
         if let Some(authority) = self.authority_in(&self.out)? {
             return if self.renew_authority.is_some() { Err(Error::Exists(certificate)) } else { Ok(authority) };
         }
-        let pair = KeyPair::generate()?;
+        let pair = new_key()?;
         let params = self.authority_params()?;
         let (mut trusted, mut chain) = (params.self_signed(&pair)?.pem(), String::new());
         if let Some(folder) = &self.renew_authority {
@@ -298,5 +303,15 @@ mod tests {
         assert!(error.to_string().contains("node-1-key.pem"), "{error}");
         let error = Tls::load(&files(folder.path(), "missing.pem", "node-1"), None).err().unwrap();
         assert!(error.to_string().contains("missing.pem"), "{error}");
+    }
+
+    #[test]
+    fn all_keys_are_on_the_fast_curve() {
+        let folder = tempfile::tempdir().unwrap();
+        certificates(folder.path(), &["1=127.0.0.1"]).run(Output::new(true)).unwrap();
+        for name in ["ca-key.pem", "node-1-key.pem"] {
+            let pair = KeyPair::from_pem(&read(&folder.path().join(name)).unwrap()).unwrap();
+            assert_eq!(pair.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+        }
     }
 }

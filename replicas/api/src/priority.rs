@@ -15,7 +15,7 @@ pub(crate) static BACKGROUND: (HeaderName, HeaderValue) =
 /// Batches that run at once on a server that has nothing else to do.
 const BATCHES_MAX: u32 = 1 << 10;
 /// The longest rest, as a multiple of its batch's time.
-const REST_FACTOR: u32 = 2;
+const REST_FACTOR: u32 = 3;
 /// A rest ends once no other request has arrived for this long.
 const QUIET: Duration = Duration::from_millis(8);
 /// The longest rest, and the longest wait for a turn.
@@ -82,7 +82,7 @@ mod tests {
         };
         tokio::select! {
             () = others => unreachable!(),
-            times = async { [two_batches().await, two_batches().await] } => assert_eq!(times, [30 * QUIET, 60 * QUIET]),
+            times = async { [two_batches().await, two_batches().await] } => assert_eq!(times, [40 * QUIET, 80 * QUIET]),
         }
     }
 }

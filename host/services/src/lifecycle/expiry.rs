@@ -143,7 +143,7 @@ impl LifecycleService {
                 .inspect_err(|problem| tracing::warn!(key = %id.1, %problem, "a document cannot expire"))
                 .unwrap_or(None))
         };
-        PRIORITIES.in_background(self.documents.rewrite(shard, &ids, Arc::new(delete))).await?;
+        self.documents.rewrite(shard, &ids, Arc::new(delete)).await?;
         Ok(page.cursor.map(|next| ExpiryCursor { page: Some(next), ..cursor }))
     }
 
@@ -198,7 +198,8 @@ impl Job for Expiring {
                     *self.looks_ahead_at_ms.entry(cursor.id).or_insert(now_ms) += LOOK_AHEAD_REST_MS;
                 }
                 let is_current = catalog.active_expiry(&cursor.name, timeline) == Some(&cursor.expiry);
-                let next = if is_current { self.service.expire(&self.shard, cursor).await } else { Ok(None) };
+                let page = self.service.expire(&self.shard, cursor);
+                let next = if is_current { PRIORITIES.in_background(page).await } else { Ok(None) };
                 if self.round.advance(next)? == Step::More {
                     return Ok(Step::More);
                 }

@@ -64,6 +64,7 @@ excuses! {
     WorkNamesUnsentFile: Manual("develop/attachments.md", "The office can apply your refused work only after that upload"),
     RetriedAfterLoss: Manual("develop/refused-work.md", "The core may have it, or get it back, so it could count twice."),
     UnnoticedDrill: Manual("operate/recovery.md", "An original that is not running cannot mark it"),
+    NamedBeforeUpgrade: Manual("operate/upgrade.md", "Until all nodes are upgraded, the name of a removed file still opens it"),
     FileWasCopied: Manual("operate/remove-data.md", "A file that was copied to another document stays there"),
     FileErasedBeforeItsName: Manual("operate/remove-data.md", "also a new one whose name is not written yet"),
     FileOutlivedWindows: Manual("operate/attachment-store.md", "After it has lost its name, it stays until"),

@@ -156,9 +156,7 @@ impl Ledger {
             if let Some(excuse) = loss.excuse_for_tear(kept.iter().map(|(at, _)| at)).filter(|_| !kept.is_empty()) {
                 entry.lost_parts.extend(lost.into_iter().map(|mark| (mark.clone(), excuse)));
             }
-            if let Loss::Recovery(named) = loss {
-                entry.recovered_parts.extend(named.iter().cloned());
-            }
+            entry.recovered_parts.extend(loss.named_parts().into_iter().flatten().cloned());
             if !lacking.iter().any(Vec::is_empty) && !entry.witnesses.is_empty() {
                 entry.witnesses.retain(|witness| !losers.contains(witness));
                 entry.is_lost = entry.witnesses.is_empty();

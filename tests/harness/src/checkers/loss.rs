@@ -10,6 +10,8 @@ pub(crate) enum Loss {
     Restore,
     /// `skerry recover` has named these documents as parts of transactions.
     Recovery(BTreeSet<String>),
+    /// The same, and it has warned that the folder no longer shows all transactions of its last moments.
+    RecoveryInDoubt(BTreeSet<String>),
     /// A cluster runs on older folders.
     Revert,
     /// A cluster is restored or removed while a linked one has a part of its backlog.
@@ -18,12 +20,21 @@ pub(crate) enum Loss {
 }
 
 impl Loss {
+    /// The documents that `skerry recover` has named as parts of transactions.
+    pub(crate) const fn named_parts(&self) -> Option<&BTreeSet<String>> {
+        match self {
+            Self::Recovery(named) | Self::RecoveryInDoubt(named) => Some(named),
+            Self::Restore | Self::Revert | Self::Other => None,
+        }
+    }
+
     /// Why a transaction may be torn, of which only `survivors` are left.
     pub(crate) fn excuse_for_tear(&self, survivors: impl IntoIterator<Item = impl AsRef<str>>) -> Option<Excuse> {
         match self {
             Self::Recovery(named) if survivors.into_iter().any(|it| named.contains(it.as_ref())) => {
                 Some(Excuse::TornByRecovery)
             }
+            Self::RecoveryInDoubt(_) => Some(Excuse::TornByRecovery),
             Self::Recovery(_) | Self::Restore => None,
             Self::Revert | Self::Other => Some(Excuse::LostWithCore),
         }

@@ -9,7 +9,7 @@ use rand::seq::SliceRandom;
 use rand::{Rng, RngExt, SeedableRng};
 use skerry_host::archive::restore::{self, Archive, Databases, FileOptions, FileUse, Moment, Request, Target};
 use skerry_host::env::executor::Inline;
-use skerry_host::lost_quorum::{Choices, Error, Recovered, StoppedNode};
+use skerry_host::lost_quorum::{Choices, Error, Inheritance, Recovered, Recovery, StoppedNode};
 use skerry_host::node::Node;
 use skerry_host::shard::keys::{erasure, stranded};
 use skerry_model::request::Address;
@@ -106,7 +106,7 @@ impl World {
         self.check_restored_orders(at, &loss)?;
         let node = self.machines[at].node().ok_or("the restored node does not run")?;
         let shown = shown_by_node(&node).ok_or("the restored node does not show what it holds")?;
-        if let Loss::Recovery(torn) = &loss {
+        if let Some(torn) = loss.named_parts() {
             check_listed(&node, torn)?;
         }
         if named.is_some_and(|(_, before)| before != shown) {
@@ -304,8 +304,9 @@ impl World {
         let mut wrong = "there is none".to_owned();
         for (at, copy) in copies {
             match recover(&copy, replay, &self.machines[at].clock(), random) {
-                Ok(report) => {
-                    return Ok((at, copy, Loss::Recovery(report.partial_transactions.into_iter().flatten().collect())));
+                Ok(Recovery { recovered, may_lack_partial_transactions }) => {
+                    let loss = if may_lack_partial_transactions { Loss::RecoveryInDoubt } else { Loss::Recovery };
+                    return Ok((at, copy, loss(recovered.partial_transactions.into_iter().flatten().collect())));
                 }
                 Err(error @ (Error::NoMember { .. } | Error::NoCluster | Error::Empty { .. })) => {
                     wrong = error.to_string()
@@ -353,13 +354,13 @@ fn recover(
     replay_edges: bool,
     clock: &SimulatedClock,
     random: &SimulatedRandom,
-) -> Result<Recovered, Error> {
+) -> Result<Recovery, Error> {
     let folder = StoppedNode::on(Arc::new(copy.log()), Arc::new(copy.state()), Mode::Inline);
     let choices = Choices { replay_edges, older_copy: true, ..Choices::default() };
     let recovered = async {
         let folder = folder?;
         let cluster = folder.report()?.cluster;
-        folder.make_sole_member(cluster, choices, clock, random).await
+        folder.recover(cluster, choices, &Inheritance::default(), (clock, random)).await
     };
     block_on(recovered)
 }

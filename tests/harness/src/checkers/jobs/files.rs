@@ -110,6 +110,13 @@ impl JobLedger {
             file.longest_unnamed = file.longest_unnamed.max(Duration::from_millis(unnamed_ms.unsigned_abs()));
             file.was_named = true;
             file.is_internal &= version.content[INTERNAL] != name || is_only_for_office(&version.content);
+            if version.is_before_upgrade && version.content[INTERNAL] != name && std::mem::take(&mut file.is_internal) {
+                self.findings.excuse(
+                    Excuse::NamedBeforeUpgrade,
+                    format!("{name} of job {job}"),
+                    "a technician has named it",
+                );
+            }
         }
     }
 

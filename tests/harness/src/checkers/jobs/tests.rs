@@ -50,6 +50,7 @@ fn version(writer: Writer, content: Value) -> JobVersion {
         waits: false,
         is_erased: false,
         checks: Checks::InForce,
+        is_before_upgrade: false,
         now_ms: 0,
     }
 }

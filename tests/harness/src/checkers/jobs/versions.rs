@@ -56,6 +56,8 @@ pub(crate) struct JobVersion {
     pub(crate) waits: bool,
     pub(crate) is_erased: bool,
     pub(crate) checks: Checks,
+    /// Whether its cluster may still have had the format of the previous release.
+    pub(crate) is_before_upgrade: bool,
     /// The true time, in milliseconds since 1970.
     pub(crate) now_ms: i64,
 }

@@ -37,6 +37,7 @@ struct ShardWatch {
     /// The collection of the jobs at that index, and what it checked.
     collection: Option<CollectionId>,
     checks: Checks,
+    is_before_upgrade: bool,
     jobs: BTreeMap<String, JobWatch>,
 }
 
@@ -88,6 +89,7 @@ impl ShardWatch {
             }
         }
         self.follow_jobs(node, shard, checks, company);
+        self.is_before_upgrade = catalog.format < Format::newest();
     }
 
     fn follow_jobs(&mut self, node: &Node, shard: &Shard, checks: Checks, company: &Company) {
@@ -113,6 +115,7 @@ impl ShardWatch {
                 let epoch = if found.id == head.version { head.epoch } else { found.version.epoch };
                 let mut version =
                     describe(&rows, (id, &at.key), &Head { version: found.id, epoch, ..head }, &found, checks, company);
+                version.is_before_upgrade = self.is_before_upgrade;
                 // The versions that have brought the candidates of a conflict may be unknown.
                 if adopts && found.id == head.version && version.conflicts > 0 {
                     version.marks.extend(marks_at(node, &at));
@@ -181,6 +184,7 @@ fn describe(
         waits: version.conflict_count().waits(),
         is_erased: head.is_erased(),
         checks,
+        is_before_upgrade: false,
         now_ms: company.books().now_ms,
     }
 }

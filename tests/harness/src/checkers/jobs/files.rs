@@ -73,10 +73,11 @@ impl JobLedger {
         self.files.get_mut(&(job.to_owned(), name.to_owned())).expect("each name in a job was entered")
     }
 
-    /// Notes the delete of the collection. Its restore must bring back only the files that were stored by `restored_ms`.
+    /// Notes the delete of the collection. Its restore must bring back only the named files that were stored by `restored_ms`.
     pub(crate) fn allow_removal_of_files(&mut self, restored_ms: i64) {
-        let later = self.files.values_mut().filter(|file| file.stored_ms.is_none_or(|ms| ms > restored_ms));
-        later.for_each(|file| file.may_be_removed = true);
+        for file in self.files.values_mut() {
+            file.may_be_removed |= !file.was_named || file.stored_ms.is_none_or(|ms| ms > restored_ms);
+        }
     }
 
     /// Whether these bytes are a part of a file of `job` that a writer has copied to another job, which is not erased. Notes the excuse.

@@ -151,6 +151,27 @@ fn a_linked_cluster_knows_that_a_document_is_restored() {
 }
 
 #[test]
+fn a_save_that_a_linked_cluster_accepts_before_the_restore_arrives_is_listed() {
+    let saves = [(&["pump", "seal"][..], 1), (&[], 0)];
+    for ((saved, listings), has_new_epoch) in saves.into_iter().flat_map(|save| [(save, false), (save, true)]) {
+        let mut home = Core::city(1, "berlin", bundled());
+        let mut linked = Core::city(2, "munich", bundled());
+        create_collection(&mut home);
+        home.follow(&linked);
+        linked.follow(&home);
+        linked.write(&at(), order(saved)).unwrap();
+        home.restore_document(&at(), order(&["pump"])).unwrap();
+        if has_new_epoch {
+            home.begin_epoch(&at()).unwrap();
+        }
+        home.merge_from(&linked, &at());
+        linked.merge_from(&home, &at());
+        assert_eq!(lines(&home), lines(&linked));
+        assert_eq!(home.listed().len(), listings, "{saved:?}, {has_new_epoch}: {}", lines(&home));
+    }
+}
+
+#[test]
 fn a_creation_that_is_no_restore_still_merges() {
     for deleted in [Deleted::Document, Deleted::Collection] {
         let (mut core, mut edge) = after_deletion(deleted);

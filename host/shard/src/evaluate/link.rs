@@ -241,6 +241,10 @@ impl LinkedMerge<'_> {
         let is_arbitrated = !is_copy && merge_document(working).last_operation(&arbiter()).is_some();
         taken.extend(self.deduplication.after_link((unmerged.as_deref(), working), self.rows, &self.to_list)?);
         let new = self.concluded(working, &before, &mut taken)?;
+        let joins_restore = merge_document(working).json().map(|json| json.joins_restore_since(&before)).transpose()?;
+        if joins_restore == Some(true) && working.view.is_some() && working.view != new.view {
+            self.report_creation_beside_restore(working.view.clone());
+        }
         if is_arbitrated
             && let Some((mut unmerged, state)) = unmerged.zip(deltas.last())
             && matches!(unmerged.merge(state), Err(engine::Error::CreatedAgain))
@@ -290,6 +294,12 @@ impl LinkedMerge<'_> {
         let mut document = engine.empty();
         document.merge_linked(deltas)?;
         Ok(document)
+    }
+
+    /// The creation may be the save of an old form. Its cluster has accepted it, so this one can only warn of doubled items.
+    fn report_creation_beside_restore(&mut self, unmerged: Option<View>) {
+        let reason = "a restore has created it while another cluster created it too: its lists and texts may have the same items twice";
+        self.strand(Cause::Repeated, reason.to_owned(), unmerged);
     }
 
     fn strand(&mut self, cause: Cause, reason: String, content: Option<View>) {

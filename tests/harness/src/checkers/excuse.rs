@@ -44,6 +44,7 @@ excuses! {
     TornByComparison: Manual("operate/multi-cluster.md", "Some backlogs arrive in pieces"),
     RepeatedAfterRecovery: Manual("operate/recovery.md", "Its idempotency key can be in the lost part"),
     DoubleIsListed: Manual("operate/multi-cluster.md", "and the second effect could not be cancelled"),
+    CreatedBesideRestore: Manual("operate/multi-cluster.md", "a cluster has created a document while its home restored it"),
     NotMergedAcrossEpochs: Manual("operate/multi-cluster.md", "A late write cannot be rebased onto a new epoch."),
     OverwrittenByOtherHome: Manual("operate/multi-cluster.md", "Two homes have written a strict document"),
     UnseenByDeletedCollection: Manual("operate/multi-cluster.md", "The home had not seen this write when it deleted the collection."),

@@ -17,6 +17,7 @@ use bytes::Bytes;
 
 use super::edge_writes_kept::{times, view_of};
 use super::excuse::{Excuse, Findings};
+use super::jobs::JOBS;
 use super::loss::Loss;
 use super::{Added, Shown, excerpt};
 
@@ -220,6 +221,10 @@ impl Ledger {
     }
 
     fn cause_of(&self, listing: &Listing) -> Option<Excuse> {
+        // Only the jobs are ever restored as a collection.
+        if listing.document.starts_with(JOBS) && listing.reason.starts_with("a restore has created it") {
+            return Some(Excuse::CreatedBesideRestore);
+        }
         let mut repeated = self.entries.values().filter(|entry| entry.may_be_repeated).flat_map(|entry| &entry.marks);
         let is_caused =
             self.causes.iter().any(|(cause, prefix)| *cause == listing.cause && listing.document.starts_with(prefix))

@@ -9,7 +9,7 @@ use automerge::{ActorId, ChangeHash};
 use super::JsonDocument;
 use super::actor::ActorKind;
 use crate::engine::rebase::CreationMethod;
-use crate::engine::{Author, Delta};
+use crate::engine::{Author, Delta, Error, Version};
 use crate::policy::Chooser;
 
 /// The first bytes of such an actor. The other bytes keep it unique.
@@ -47,6 +47,22 @@ impl JsonDocument {
         let is_put = ActorKind::of(change.actor_id()) == ActorKind::Put;
         let method = if is_put { CreationMethod::Put } else { CreationMethod::WiderPatch };
         (is_new && self.is_restored_after(change.deps())).then_some(method)
+    }
+
+    /// Whether a merge since the version `before` has joined the creation by a restore with a concurrent creation.
+    ///
+    /// # Errors
+    /// If `before` is no version of this document.
+    #[doc(hidden)]
+    pub fn joins_restore_since(&self, before: &Version) -> Result<bool, Error> {
+        if !self.has_restored_changes() {
+            return Ok(false);
+        }
+        let graph = self.graph.of(&self.document);
+        let known = graph.past(graph.numbers(&self.at(before)?.heads));
+        let lives = self.merger(None, &graph, Chooser::Lww.into()).lives.shown;
+        let restores = lives.iter().filter(|first| is_of_restore(&graph.changes[**first].actor)).count();
+        Ok((1..lives.len()).contains(&restores) && lives.iter().any(|&first| !graph.is_in(first, &known)))
     }
 
     /// A cheap test that most documents fail.

@@ -49,6 +49,7 @@ impl Files {
                 }
             };
             let outcome = if queue.0 == Direction::Up { self.upload(&file).await } else { self.download(&file).await };
+            tracing::debug!(at = %file.at, name = %file.name, ?outcome, "an attempt to transfer a file has ended");
             let (has_failed, now) = (outcome.is_err(), self.now());
             self.index.send_modify(|index| {
                 index.finish(&file, &job, outcome.map_err(|problem| problem.about(&file.at).detail), now)

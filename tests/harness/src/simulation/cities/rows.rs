@@ -17,6 +17,7 @@ use skerry_model::request::Address;
 use super::super::World;
 use super::STILL_FOR;
 use crate::checkers::excuse::Excuse;
+use crate::checkers::jobs::JOBS;
 
 /// The newest version of a shared document, also of a deleted one.
 #[derive(Debug)]
@@ -56,7 +57,16 @@ impl World {
                         Some(old) if old.head.version == new.head.version => {}
                         // The rejoin window of a deleted document can end just now.
                         Some(old) if new.is_purge_of(old) => has_changed = true,
-                        // So can that of a removed value, but only once.
+                        // The company awaits no expiry of a job with conflicts, because these may be questions. Its ledger judges the delete.
+                        Some(old)
+                            if at.collection.as_str() == JOBS
+                                && old.head.live
+                                && old.head.conflicts > 0
+                                && !new.head.live =>
+                        {
+                            has_changed = true;
+                        }
+                        // The rejoin window of a removed value can end too, but only once.
                         Some(old) if new.is_renewal_of(old) && faded.insert((city, at.clone())) => {
                             self.findings.excuse(
                                 Excuse::FadedAtRest,

@@ -86,6 +86,7 @@ fn a_follower_with_a_grant_sees_an_acknowledged_file() {
             last_named: None,
             uploader: None,
             began_at: None,
+            is_only_listed: false,
             vouched: std::collections::BTreeSet::new(),
         };
         services.node.log(shard, RepeatableEffect::File(Box::new(FileChange::Put(file.clone())))).await.unwrap();

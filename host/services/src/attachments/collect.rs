@@ -188,8 +188,8 @@ impl AttachmentService {
         }
         let StoredFile { document: ref id, name, .. } = file;
         let head = head_of(shard, &file).await?;
-        let is_named = pass.named_in_copies.contains(&(id.1.clone(), name))
-            || self.is_in_document(shard, &Scope::Core, id, name).await?;
+        let is_in_document = self.is_in_document(shard, &Scope::Core, id, name).await?;
+        let is_named = is_in_document || pass.named_in_copies.contains(&(id.1.clone(), name));
         let shared = shared_address(shard, id);
         let needless_before = if shared.is_some() { pass.shared_needless_before } else { pass.needless_before };
         let from_now = FileState::Unnamed { since: self.node.next_scn(shard), head };
@@ -219,6 +219,7 @@ impl AttachmentService {
         let mut reviewed = StoredFile { state, ..file.clone() };
         let mut is_unlisted = false;
         if shard.state.catalog().format >= Format::CUSTODY {
+            reviewed.is_only_listed = shared.is_some() && state == FileState::InUse && !is_in_document;
             if state == from_now
                 && let Some(last) = last_naming(shard, id, name).await?
             {

@@ -235,6 +235,7 @@ impl Holder<'_> {
             vouched: BTreeSet::new(),
             uploader: None,
             began_at: (self.shard.state.catalog().format >= Format::CUSTODY).then_some(self.began_at),
+            is_only_listed: false,
         })
     }
 

@@ -440,6 +440,7 @@ mod tests {
             vouched: BTreeSet::new(),
             uploader: None,
             began_at: Some(Scn::from_bits(20)),
+            is_only_listed: false,
         };
         let verdicts = [20, 22].map(|oldest| {
             let searched = Searched::Since(Scn::from_bits(oldest));

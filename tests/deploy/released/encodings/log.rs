@@ -165,6 +165,7 @@ fn stored_file(state: FileState) -> StoredFile {
         last_named: None,
         uploader: None,
         began_at: None,
+        is_only_listed: false,
         vouched: std::collections::BTreeSet::new(),
     }
 }

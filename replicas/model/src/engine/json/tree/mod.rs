@@ -218,7 +218,7 @@ impl<'a> Merger<'a> {
         Self { lives, steps, ..Self::new(self.reader, self.graph, self.rules, self.text, &[]) }
     }
 
-    /// The same for each document that the shown one has replaced.
+    /// A merger for each document that the shown one has replaced.
     pub(crate) fn former_documents(&self) -> impl Iterator<Item = Self> {
         self.lives.former.iter().map(|lives| self.of_lives(lives))
     }

@@ -156,8 +156,13 @@ impl JobLedger {
     /// Why a named file may be unreadable, although its bytes were acknowledged.
     pub(crate) fn excuse_for_file(&mut self, job: &str, name: &str) -> Option<Excuse> {
         let was_erased = self.job(job).was_erased;
+        let history_erasures = self.job(job).history_erasures.begun;
         let kept = self.unnamed_files_kept;
         match self.file(job, name) {
+            // The erasure of the history has deleted the removed file, and a technician has only written its name again.
+            file if !file.borrowed_in.is_empty() && history_erasures > file.erasures_before => {
+                Some(Excuse::FileOfErasedJob)
+            }
             // A job can outlast its erasure in a loss, but its files may be deleted by then.
             _ if was_erased => Some(Excuse::FileOfErasedJob),
             file if file.may_be_removed => Some(Excuse::DeletedWithCollection),

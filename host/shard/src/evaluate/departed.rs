@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 use skerry_channel::creation::SelectedCreation;
 use skerry_model::document::View;
-use skerry_model::engine::json::JsonDocument;
 use skerry_model::engine::{Delta, Engine, MergeDocument};
 use skerry_model::policy::Chooser;
 use skerry_model::problem::{Problem, ProblemKind};
@@ -36,7 +35,7 @@ pub(super) fn is_restored(
     key: &DocumentKey,
 ) -> Result<bool, Problem> {
     let (working, _) = WorkingDocument::load(rows, context, collection, key, None)?;
-    Ok(working.document().and_then(MergeDocument::json).is_some_and(JsonDocument::is_restored))
+    Ok(working.document().is_some_and(MergeDocument::is_restored))
 }
 
 /// The document before and after a change, as its writer saw it. `None` if the change builds on one that the core lacks.

@@ -638,6 +638,12 @@ pub trait MergeDocument: Send {
         None
     }
 
+    /// Whether the restore of a collection has created the json document that readers see.
+    #[doc(hidden)]
+    fn is_restored(&self) -> bool {
+        self.json().is_some_and(json::JsonDocument::is_restored)
+    }
+
     /// The document as linked clusters use it. `None` if its engine does not support them.
     fn as_shared(&mut self) -> Option<&mut dyn lineage::SharedDocument> {
         None

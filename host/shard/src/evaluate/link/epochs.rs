@@ -5,7 +5,6 @@ use std::mem::swap;
 
 use skerry_model::Epoch;
 use skerry_model::document::View;
-use skerry_model::engine::json::JsonDocument;
 use skerry_model::engine::lineage::{Copies, Lineage, OldEpoch};
 use skerry_model::engine::{Error, MergeDocument};
 use skerry_model::limits::LATE_CHANGES_MAX;
@@ -125,8 +124,7 @@ impl LinkedMerge<'_> {
             Err(Error::Limit { .. }) if copied.as_json().is_some() => return self.absorb(working, old, chooser),
             copies => copies?,
         };
-        let is_restored = |document: &dyn MergeDocument| document.json().is_some_and(JsonDocument::is_restored);
-        if is_restored(&*copied) && !is_restored(&*old.document) {
+        if copied.is_restored() && !old.document.is_restored() {
             let unmerged = merge_document(working).view(chooser)?.view;
             if copied.view(chooser)?.view.is_some_and(|merged| Some(merged) != unmerged) {
                 self.report_creation_beside_restore(unmerged);

@@ -9,7 +9,7 @@ use skerry_channel::creation::SelectedCreation;
 use skerry_channel::message::Collection;
 use skerry_model::DocumentKey;
 use skerry_model::document::{self, View};
-use skerry_model::engine::json::{JsonDocument, as_splices, texts};
+use skerry_model::engine::json::{as_splices, texts};
 use skerry_model::engine::rebase::{
     LateWrite, Mode, Present, Run, as_edit_of_template, changes_in_vain, edits_missing_value, named_fields, rebase,
     uncovered_values, with_added_fields, with_named_fields,
@@ -96,7 +96,7 @@ impl Replica {
             lacks_base: false,
             stranded: None,
             has_existed: false,
-            is_restored: view.is_some() && document.json().is_some_and(JsonDocument::is_restored),
+            is_restored: view.is_some() && document.is_restored(),
             is_decided,
             has_legacy_core: self.identity.has_legacy_core(),
             protocol: self.identity.protocol,
@@ -306,8 +306,8 @@ impl PresentVersion<'_> {
         Ok(Reapplied { seen: whole_seen(&operation, self.view.as_ref(), basis), operation, delta })
     }
 
-    /// Whether a write may be the save of an old form. That is so if the edge had no document, because it had left the selectors or was
-    /// deleted before a restore. A further save of a document outside the selectors is stale too, if the first one was refused.
+    /// Whether a write may be the save of a form that was opened before its document vanished from the edge. The document has then left
+    /// the selectors, or was deleted and restored. Under selectors, a save that follows such a refused save is stale too.
     fn is_stale(&self, entry: &OutboxEntry) -> bool {
         let has_other_base = || self.lacks_base && self.view.is_some() && !is_as_seen(entry, self.view.as_ref());
         match SelectedCreation::in_frame(&entry.change) {

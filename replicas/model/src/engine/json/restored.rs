@@ -31,9 +31,7 @@ impl Author {
 
 impl JsonDocument {
     /// Whether a restore has created the document that readers see.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_restored(&self) -> bool {
+    pub(crate) fn is_restored(&self) -> bool {
         self.has_restored_changes() && self.is_restored_after(&[])
     }
 

@@ -284,7 +284,7 @@ pub trait Principals: Send + Sync + 'static {
         future::ready(Ok(())).boxed()
     }
 
-    /// Names one cause of a [revocation](Self::is_revoked).
+    /// Checks whether a principal [is revoked](Self::is_revoked) because its user is blocked, so that the response can say so.
     ///
     /// # Errors
     /// A problem if the user of this principal is blocked.

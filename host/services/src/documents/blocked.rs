@@ -16,15 +16,18 @@ pub(crate) fn is_blocked(node: &Node, subject: &Subject) -> Result<bool, Problem
     Ok(block.as_ref().is_some_and(Block::is_in_force))
 }
 
+/// The reason for refusing a blocked user. `None` for any other user.
+pub(crate) fn block_of(node: &Node, user: &User) -> Result<Option<String>, Problem> {
+    let is_blocked = is_blocked(node, &Subject::User(user.clone()))?;
+    Ok(is_blocked.then(|| format!("an administrator has blocked the user {user}")))
+}
+
 impl DocumentService {
     /// Fails if the writer is a blocked user.
     pub(crate) fn check_unblocked(&self, writer: Option<&User>) -> Result<(), Problem> {
         let Some(user) = writer.and_then(User::signed_in) else { return Ok(()) };
-        if is_blocked(&self.node, &Subject::User(user.clone()))? {
-            let detail = format!("an administrator has blocked the user {user}, and nothing was written");
-            return Err(Problem::new(ProblemKind::Unauthenticated, detail));
-        }
-        Ok(())
+        let Some(reason) = block_of(&self.node, &user)? else { return Ok(()) };
+        Err(Problem::new(ProblemKind::Unauthenticated, format!("{reason}, and nothing was written")))
     }
 
     /// Checks only a write that has waited, because its request was checked just before.

@@ -16,7 +16,7 @@ use crate::access::edges::edge_of;
 use crate::access::limits::KEYS_ASK_PAUSE;
 use crate::access::quota::Quota;
 use crate::access::{AccessService, fit_older_nodes, no_ticket_secret};
-use crate::documents::blocked::is_blocked;
+use crate::documents::blocked::{block_of, is_blocked};
 use crate::messages::access::IssuerChange;
 use crate::shard::format::Format;
 use crate::shard::keys::block::{self, Subject};
@@ -113,10 +113,7 @@ impl AccessService {
 
     /// Fails if the user is blocked.
     pub(in crate::access) fn check_user(&self, user: &User) -> Result<(), Problem> {
-        if is_blocked(&self.0.node, &Subject::User(user.clone()))? {
-            return Err(invalid(format!("an administrator has blocked the user {user}")));
-        }
-        Ok(())
+        block_of(&self.0.node, user)?.map_or(Ok(()), |reason| Err(invalid(reason)))
     }
 
     /// Says which rights a token gets, and why.
@@ -137,19 +134,25 @@ impl AccessService {
                 });
             }
         }
-        // The files of a blocked user count too.
-        if let Ok(Some((user, _))) = self.bearer(token, self.0.node.clock().now_ms()).await
-            && let Some(quota) = Quota::of(&user)
-        {
-            explanation.reasons.push(quota.describe(&self.0.node).await?);
-        }
-        match self.find(token, Freshness::Any).await {
+        let sender = match self.find(token, Freshness::Any).await {
             Ok(Some(sender)) => {
-                (explanation.sender, explanation.may) = (Some(sender.to_string()), sender.rights.list().to_vec())
+                explanation.sender = Some(sender.to_string());
+                explanation.may = sender.rights.list().to_vec();
+                Some(sender)
             }
-            Ok(None) => explanation.refusal = Some("the token is unknown, revoked or expired".to_owned()),
-            Err(problem) if problem.kind == ProblemKind::Unauthenticated => explanation.refusal = Some(problem.detail),
+            Ok(None) => {
+                explanation.refusal = Some("the token is unknown, revoked or expired".to_owned());
+                None
+            }
+            Err(problem) if problem.kind == ProblemKind::Unauthenticated => {
+                explanation.refusal = Some(problem.detail);
+                // A blocked user has a valid token, and may have files.
+                self.bearer(token, self.0.node.clock().now_ms()).await.ok().flatten().map(|(user, _)| user)
+            }
             Err(problem) => return Err(problem),
+        };
+        if let Some(quota) = sender.as_ref().and_then(Quota::of) {
+            explanation.reasons.push(quota.describe(&self.0.node).await?);
         }
         Ok(explanation)
     }

@@ -29,8 +29,8 @@ impl Context {
 }
 
 impl<'a> WriteRights<'a> {
-    /// The core, as the author of a write with these rights. Only an administrator's writes name their restore, so all writes
-    /// count as part of an open one.
+    /// The core, as the author of a write with these rights. While the collection is being restored, each write gets the actor of a
+    /// restore, because the restore of a writer who is no administrator looks like ordinary writes.
     pub(super) fn author(self) -> Cow<'a, Author> {
         let core = self.context.core_in(self.collection);
         let catalog = &self.context.catalog;

@@ -86,8 +86,8 @@ pub struct StoredFile {
     /// The SCN of the shard when the upload began. Since format 17.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub began_at: Option<Scn>,
-    /// Whether only an entry that waits for a person names it. Linked clusters lack that entry, and delete the file. So it must enter
-    /// the feed again once its document names it. Since format 17.
+    /// Whether the file stays although its document does not name it, such as for refused work. Linked clusters lack that work, and delete
+    /// their copies. Clearing this flag writes the row, which puts the file into the feed again. Since format 17.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_only_listed: bool,
 }

@@ -220,3 +220,8 @@ fn a_file_waits_for_a_cluster_that_is_cut_off() {
 fn a_file_waits_for_its_held_document() {
     pass(Scenario::LateName { is_held: true }, 1);
 }
+
+#[test]
+fn a_file_that_was_only_listed_crosses_the_link_again() {
+    pass(Scenario::ListedFile, 1);
+}

@@ -17,7 +17,6 @@ use bytes::Bytes;
 
 use super::edge_writes_kept::{times, view_of};
 use super::excuse::{Excuse, Findings};
-use super::jobs::JOBS;
 use super::loss::Loss;
 use super::{Added, Shown, excerpt};
 
@@ -98,6 +97,8 @@ pub(crate) struct Ledger {
     reissued: BTreeSet<String>,
     /// Whether a removed cluster was linked again. It may have the originals of reissued changes.
     has_linked_again: bool,
+    /// The collections that an operator restores.
+    restored: BTreeSet<&'static str>,
     /// The causes that the operator has given, each with the beginning of the names of its documents.
     causes: BTreeSet<(ListingCause, &'static str)>,
 }
@@ -174,6 +175,10 @@ impl Ledger {
         self.reissued.insert(document);
     }
 
+    pub(crate) fn note_restores(&mut self, collection: &'static str) {
+        self.restored.insert(collection);
+    }
+
     pub(crate) const fn link_again(&mut self) {
         self.has_linked_again = true;
     }
@@ -221,9 +226,9 @@ impl Ledger {
     }
 
     fn cause_of(&self, listing: &Listing) -> Option<Excuse> {
-        // Only the jobs are ever restored as a collection.
-        if listing.document.starts_with(JOBS) && listing.reason.starts_with("a restore has created it") {
-            return Some(Excuse::CreatedBesideRestore);
+        if listing.cause == ListingCause::Repeated && listing.reason.starts_with("a restore has created it") {
+            let is_restored = self.restored.iter().any(|collection| listing.document.starts_with(collection));
+            return is_restored.then_some(Excuse::CreatedBesideRestore);
         }
         let mut repeated = self.entries.values().filter(|entry| entry.may_be_repeated).flat_map(|entry| &entry.marks);
         let is_caused =

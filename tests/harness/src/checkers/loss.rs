@@ -10,7 +10,7 @@ pub(crate) enum Loss {
     Restore,
     /// `skerry recover` has named these documents as parts of transactions.
     Recovery(BTreeSet<String>),
-    /// The same, and it has warned that the folder no longer shows all transactions of its last moments.
+    /// `skerry recover` has named these documents, and has warned that further transactions may be torn.
     RecoveryInDoubt(BTreeSet<String>),
     /// A cluster runs on older folders.
     Revert,

@@ -10,7 +10,7 @@ use super::super::excuse::Excuse;
 use super::super::ledger::Witness;
 use super::rights::is_only_for_office;
 use super::versions::JobVersion;
-use super::{Erasure, JobLedger, Mark, mark_text, marks_in};
+use super::{Erasure, JobLedger, Mark, Requests, mark_text, marks_in};
 
 const NAME_PREFIX: &str = "skerry-file:";
 /// The field in which the office keeps a file for itself.
@@ -29,6 +29,10 @@ pub(crate) struct FileEntry {
     erasures_before: u32,
     /// Whether such an erasure may have come between its upload and its first name.
     was_erased_unnamed: bool,
+    /// How many erasures of its job's history had ended when its job named it last.
+    erasures_while_named: u32,
+    /// Whether such an erasure may have come between its removal and the write of a technician who has borrowed its name.
+    was_erased_before_borrowed: bool,
     /// Whether its witness has lost it, and no surviving node had it afterwards.
     pub(crate) is_lost: bool,
     /// Whether it was made for the field [`INTERNAL`], and no technician could read a version that has it there.
@@ -100,13 +104,17 @@ impl JobLedger {
     }
 
     pub(super) fn follow_files(&mut self, job: &str, before: &Value, version: &JobVersion) {
+        let Requests { begun: erasures, ended } = self.job(job).history_erasures;
         for name in names_in(before) {
-            self.file(job, name).unnamed_since_ms = Some(version.now_ms);
+            let file = self.file(job, name);
+            file.unnamed_since_ms = Some(version.now_ms);
+            file.erasures_while_named = ended;
         }
-        let erasures = self.job(job).history_erasures.begun;
         for name in names_in(&version.content) {
             let file = self.file(job, name);
             file.was_erased_unnamed |= !file.was_named && file.witness.is_some() && erasures > file.erasures_before;
+            let is_borrowed = !file.borrowed_in.is_empty() && !names_in(before).any(|named| named == name);
+            file.was_erased_before_borrowed |= is_borrowed && erasures > file.erasures_while_named;
             let unnamed_ms = file.unnamed_since_ms.take().map_or(0, |since_ms| version.now_ms - since_ms);
             file.longest_unnamed = file.longest_unnamed.max(Duration::from_millis(unnamed_ms.unsigned_abs()));
             file.was_named = true;
@@ -156,13 +164,9 @@ impl JobLedger {
     /// Why a named file may be unreadable, although its bytes were acknowledged.
     pub(crate) fn excuse_for_file(&mut self, job: &str, name: &str) -> Option<Excuse> {
         let was_erased = self.job(job).was_erased;
-        let history_erasures = self.job(job).history_erasures.begun;
         let kept = self.unnamed_files_kept;
         match self.file(job, name) {
-            // The erasure of the history has deleted the removed file, and a technician has only written its name again.
-            file if !file.borrowed_in.is_empty() && history_erasures > file.erasures_before => {
-                Some(Excuse::FileOfErasedJob)
-            }
+            file if file.was_erased_before_borrowed => Some(Excuse::FileOfErasedJob),
             // A job can outlast its erasure in a loss, but its files may be deleted by then.
             _ if was_erased => Some(Excuse::FileOfErasedJob),
             file if file.may_be_removed => Some(Excuse::DeletedWithCollection),

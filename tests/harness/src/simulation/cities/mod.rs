@@ -37,6 +37,7 @@ pub(super) use self::customers::COLLECTIONS;
 use self::customers::Customers;
 use self::operator::Command;
 use super::edges::CHANGING;
+use super::features::Feature;
 use super::lines::Lines;
 use super::machine::Machine;
 use super::storm::Storm;
@@ -181,6 +182,9 @@ impl Cities {
         }
         // The erasure of a job's history begins an epoch too.
         self.allow(ListingCause::NotMerged, JOBS);
+        if self.world.company().is_some_and(|company| company.has(Feature::CollectionRestore)) {
+            self.customers.ledger.lock().note_restores(JOBS);
+        }
         if self.world.company().is_some_and(Company::may_delete_collection) {
             self.allow(ListingCause::CollectionDeleted, JOBS);
         }

@@ -88,6 +88,8 @@ pub enum Scenario {
     NodeReplaced,
     /// A file stays for a document that `is_held`, or that comes from a cluster that is cut off. It goes once nothing names it.
     LateName { is_held: bool },
+    /// A cluster deletes a file that only a listed entry of the other one names. It gets the file again once the document names it.
+    ListedFile,
 }
 
 impl Scenario {
@@ -160,6 +162,7 @@ impl Scenario {
                 Self::ResetBeforeLink => cities.reset_before_link(),
                 Self::NodeReplaced => cities.node_replaced(),
                 Self::LateName { is_held } => cities.late_name(is_held),
+                Self::ListedFile => cities.listed_file(),
             }?;
             cities.world.rest()?;
             cities.audit()?;

@@ -7,6 +7,11 @@ use skerry_api::access::Principal;
 use skerry_api::attachments::routes::FileService as _;
 use skerry_api::attachments::{FileId, FileRequest, parts_of};
 use skerry_host::links::limits::VERIFIED_EVERY;
+use skerry_host::messages::link::LinkRequest;
+use skerry_host::shard::keys::stranded::{Cause, StrandedDocument};
+use skerry_host::shard::record::LinkNote;
+use skerry_model::document::View;
+use skerry_model::request::Address;
 
 use super::{A_WHILE, BERLIN, Cities, GROWING, MUNICH, address, check, load};
 
@@ -14,17 +19,8 @@ const PHOTO: Bytes = Bytes::from_static(b"a photo");
 
 impl Cities {
     pub(super) fn late_name(&mut self, is_held: bool) -> Result<(), String> {
-        let (at, until_collected) = (address(GROWING, 0), VERIFIED_EVERY + 3 * A_WHILE);
-        self.turn_to(BERLIN);
-        let document = at.clone();
-        let attached = self.world.call(0, A_WHILE, |services| async move {
-            services
-                .attachments()
-                .attach(&Principal::local_operator(), document, parts_of(stream::iter([Ok(PHOTO)])), 0)
-                .await
-        });
-        let name = attached?.ok_or("the upload got no answer")?.map_err(|problem| problem.to_string())?;
-        let file = FileId { at: at.clone(), name };
+        let file = self.attach_in_berlin()?;
+        let FileId { at, name } = file.clone();
         self.patch(BERLIN, &at, json!({ "photo": name }))?;
         self.at_rest(&at)?;
         check(self.munich_has(&file)?, "the file has not crossed the link")?;
@@ -35,15 +31,61 @@ impl Cities {
         if is_held {
             self.lines.mend();
         }
-        self.world.pass(until_collected)?;
+        self.await_collection()?;
         self.lines.mend();
         self.patch(BERLIN, &at, json!({ "berlin": null }))?;
         check(self.at_rest(&at)?.contains("cover"), "the name has not crossed the link")?;
         check(self.munich_has(&file)?, "the file was deleted before its name came")?;
 
         self.patch(BERLIN, &at, json!({ "cover": null }))?;
-        self.world.pass(until_collected)?;
+        self.await_collection()?;
         check(!self.munich_has(&file)?, "an unnamed file stays")
+    }
+
+    pub(super) fn listed_file(&mut self) -> Result<(), String> {
+        let file = self.attach_in_berlin()?;
+        let content = json!({ "photo": file.name });
+        let entry = StrandedDocument {
+            at: file.at.clone(),
+            cause: Cause::NotMerged,
+            reason: String::new(),
+            time_ms: 0,
+            content: content.as_object().and_then(|fields| View::of(fields).ok()),
+        };
+        self.log_in_berlin(&file.at, LinkNote::Strand(entry.clone()))?;
+        self.await_collection()?;
+
+        self.patch(BERLIN, &file.at, content)?;
+        self.log_in_berlin(&file.at, LinkNote::Discard(entry.id()))?;
+        self.await_collection()?;
+        check(self.munich_has(&file)?, "the file has not crossed the link again")
+    }
+
+    fn attach_in_berlin(&mut self) -> Result<FileId, String> {
+        self.turn_to(BERLIN);
+        let at = address(GROWING, 0);
+        let document = at.clone();
+        let attached = self.world.call(0, A_WHILE, |services| async move {
+            let parts = parts_of(stream::iter([Ok(PHOTO)]));
+            services.attachments().attach(&Principal::local_operator(), document, parts, 0).await
+        });
+        let name = attached?.ok_or("the upload got no answer")?.map_err(|problem| problem.to_string())?;
+        Ok(FileId { at, name })
+    }
+
+    fn log_in_berlin(&mut self, at: &Address, note: LinkNote) -> Result<(), String> {
+        self.turn_to(BERLIN);
+        let at = at.clone();
+        let logged = self.world.call(0, A_WHILE, |services| async move {
+            let shard = services.node.shard_of(&at.collection, &at.key);
+            services.links.answer_here(shard, LinkRequest::Note(vec![note])).await.is_ok()
+        });
+        check(logged? == Some(true), "a note was not logged")
+    }
+
+    /// Waits until the clusters have deleted the files that nothing names.
+    fn await_collection(&mut self) -> Result<(), String> {
+        self.world.pass(VERIFIED_EVERY + 3 * A_WHILE)
     }
 
     fn munich_has(&mut self, file: &FileId) -> Result<bool, String> {

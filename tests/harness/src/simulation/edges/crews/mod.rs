@@ -150,6 +150,7 @@ impl Crew {
     pub(super) fn move_one(&mut self, to: &mut Self) -> bool {
         self.storm.forget(self.devices.len().saturating_sub(1), &mut self.devices);
         let Some(mut device) = self.devices.pop() else { return false };
+        self.company.books().sent_away.insert(device.replica.to_string());
         device.point_at(to.urls.to_vec());
         to.devices.push(device);
         true

@@ -450,6 +450,8 @@ fn may_stay(company: &Company, device: &str, work: &[StrandedChange]) -> bool {
             || books.ledger.is_of_deleted_collection(key, &marks)
             || is_elsewhere
             || (books.ledger.losses > 0 && is_in_doubt)
+            // A device that has got no answer to its request for a move cannot tell that request from one of a copy.
+            || (books.sent_away.contains(device) && change.refusal.detail.starts_with("the core no longer knows"))
     };
     work.iter().any(is_never_offered)
 }

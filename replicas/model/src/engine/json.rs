@@ -141,7 +141,7 @@ pub use self::runs::{ChangeRun, change_runs};
 use self::shape::Shape;
 pub(crate) use self::splice::{TypedEdits, adds_words, merged_by_context};
 #[doc(hidden)]
-pub use self::splice::{as_splices, spliced};
+pub use self::splice::{as_splices, spliced, spliced_lengths};
 pub use self::splice::{merged_by_character, splices_between, texts};
 pub(crate) use self::table::same;
 pub(crate) use self::times::{LastWrite, LastWrites};

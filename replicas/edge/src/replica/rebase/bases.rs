@@ -9,7 +9,7 @@ use skerry_channel::message::Collection;
 use skerry_model::DocumentKey;
 use skerry_model::document::{self, View};
 use skerry_model::engine::MergeDocument;
-use skerry_model::engine::json::{splices_between, texts};
+use skerry_model::engine::json::{spliced_lengths, splices_between, texts};
 use skerry_model::engine::rebase::with_named_fields;
 use skerry_model::policy::Chooser;
 
@@ -121,15 +121,15 @@ impl Replica {
                 }
                 (Operation::Operate { .. }, _, Some(before)) if is_new => {
                     if let Some(operation) =
-                        splices_of(&entry.operation, collection, &before, || view(document.as_ref()))
+                        splices_of(&entry.operation, &collection.text, &before, || view(document.as_ref()))
                     {
                         entry.operation = operation;
                         entry.seen = Some(before);
                     } else {
-                        // If the document was deleted and created again, the view does not show the splice.
+                        // The views do not show the splice alone, so it keeps the base that its writer saw.
                         entry.seen = seen(document.as_ref()).filter(|seen| {
                             seen.bytes().len() <= WHOLE_BASE_BYTES_MAX
-                                && splices_of(&entry.operation, collection, seen, || None).is_some()
+                                && splices_of(&entry.operation, &collection.text, seen, || None).is_some()
                         });
                     }
                 }
@@ -154,19 +154,47 @@ fn base_of_patch(patch: &[u8], named: &View, before: &View) -> Result<View, docu
     View::of(&with_named_fields(&document::parse(patch)?, &named.object()?, before.object()?))
 }
 
-/// The splices with their positions in `before`, where others may have typed since. `None` if they have left no trace.
+/// The splices with their positions in `before`, where others may have typed since. `None` if they have left no trace, because the
+/// document was created again, or if their merge has also moved the words of others.
 fn splices_of(
     operation: &Operation,
-    collection: &Collection,
+    text: &[String],
     before: &View,
     after: impl FnOnce() -> Option<View>,
 ) -> Option<Operation> {
     let Operation::Operate { operation: written, texts: seen } = operation else { return None };
+    let written = serde_json::from_slice(written).ok()?;
     let before = before.object().ok()?;
     let digest = |splices: &Value| texts(splices, Some(&before)).map(ByteArray::new);
-    if digest(&serde_json::from_slice(written).ok()?) == *seen {
+    if digest(&written) == *seen {
         return Some(operation.clone());
     }
-    let splices = splices_between(&before, &after()?.object().ok()?, &collection.text)?;
-    Some(Operation::Operate { texts: digest(&splices), operation: json(&splices) })
+    let splices = splices_between(&before, &after()?.object().ok()?, text)?;
+    let (inserted_max, removed_max) = spliced_lengths(&written)?;
+    let (inserted, removed) = spliced_lengths(&splices)?;
+    let is_own = inserted <= inserted_max && removed <= removed_max;
+    is_own.then(|| Operation::Operate { texts: digest(&splices), operation: json(&splices) })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// The position of an insertion into an empty text, after its merge has turned the text `before` into `after`.
+    fn moved_to(before: &str, after: &str) -> Option<Value> {
+        let view = |text: &str| View::of(json!({ "notes": text }).as_object().unwrap()).ok();
+        let written = json!({ "splice": [{ "path": "/notes", "at": 0, "insert": "valve " }] });
+        let operation = Operation::Operate { operation: json(&written), texts: None };
+        let moved = splices_of(&operation, &["/notes".to_owned()], &view(before)?, || view(after))?;
+        let Operation::Operate { operation, .. } = moved else { return None };
+        Some(serde_json::from_slice::<Value>(&operation).unwrap()["splice"][0]["at"].take())
+    }
+
+    #[test]
+    fn a_splice_never_takes_on_the_words_that_its_merge_has_moved() {
+        assert_eq!(moved_to("pump seal ", "pump valve seal "), Some(json!(5)));
+        assert_eq!(moved_to("pump seal hose ", "hose pump valve seal "), None);
+    }
 }

@@ -117,7 +117,7 @@ fn without_chance_matches(old: &[char], mut edits: Vec<Edit>) -> Vec<Edit> {
 }
 
 /// The words of a text, each with the white space after it.
-fn words(text: &[char]) -> Vec<&[char]> {
+pub(super) fn words(text: &[char]) -> Vec<&[char]> {
     let whole = text.chunk_by(|last, next| next.is_whitespace() || !last.is_whitespace());
     whole.flat_map(|word| word.chunks(if word.len() > WORD_CHARACTERS_MAX { 1 } else { word.len() })).collect()
 }

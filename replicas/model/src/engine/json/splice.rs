@@ -138,6 +138,16 @@ pub fn splices_between(seen: &Map<String, Value>, wanted: &Map<String, Value>, t
     (!splices.is_empty()).then(|| json!({ "splice": splices }))
 }
 
+/// How many characters an operation inserts, and how many it removes. `None` if it has no splices.
+#[doc(hidden)]
+#[must_use]
+pub fn spliced_lengths(operation: &Value) -> Option<(usize, usize)> {
+    let Operation { splice: splices } = Operation::deserialize(operation).ok()?;
+    let inserted = splices.iter().map(|splice| splice.insert.chars().count()).sum();
+    let removed = splices.iter().fold(0, |sum: usize, splice| sum.saturating_add(splice.remove));
+    Some((inserted, removed))
+}
+
 /// The splices that turn `seen` into `wanted`, if the two differ only in their texts.
 #[doc(hidden)]
 #[must_use]
@@ -283,6 +293,16 @@ mod tests {
         assert_eq!(rebased(["pump pump ", "a "], (5, 0, "is "), true), "is a ");
         assert_eq!(rebased(["called a ", "called called "], (7, 0, "at "), true), "called at called ");
         assert_eq!(rebased(["pump pump", "valve"], (4, 0, " is"), true), "valve is");
+    }
+
+    #[test]
+    fn a_removed_word_takes_no_characters_of_a_similar_word() {
+        for is_known in [false, true] {
+            for present in ["seal pump-117x ", "seal pump-1287x "] {
+                assert_eq!(rebased(["seal pump-128x ", present], (5, 10, ""), is_known), present);
+            }
+            assert_eq!(rebased(["seal pump ", "seal new pump valve "], (5, 5, ""), is_known), "seal new valve ");
+        }
     }
 
     /// Inserts the last passage between the others, while another writer rotates them.

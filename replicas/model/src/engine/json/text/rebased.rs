@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::ops::{Range, RangeInclusive};
 
-use crate::engine::json::difference::{Edit, kept, text_edits};
+use crate::engine::json::difference::{Edit, kept, text_edits, words};
 use crate::engine::json::limits::{CONTEXT_CHARACTERS_MIN, MOVE_CHARACTERS_MAX, WORD_CHARACTERS_MAX};
 
 /// `present` with the edits that have turned `base` into `typed`. A search for differences finds them, unless they are `known`.
@@ -40,7 +40,7 @@ pub(in crate::engine::json) fn with_edits(
         if texts.is_in_doubt(old.start) && present[place..].starts_with(&base[old.clone()]) {
             is_removed[place..place + old.len()].fill(true);
         } else {
-            texts.kept[old].iter().flatten().for_each(|at| is_removed[*at] = true);
+            texts.remains_of(old).for_each(|at| is_removed[at] = true);
         }
         insertions.push((place, inserted));
     }
@@ -129,6 +129,29 @@ impl<'t> Texts<'t> {
     /// Whether one edit of others has removed exactly this range of the base.
     fn is_replaced(&self, old: &Range<usize>) -> bool {
         self.others.binary_search_by_key(&(old.start, old.end), |edit| (edit.old.start, edit.old.end)).is_ok()
+    }
+
+    /// The present positions of a removed range of the base. A whole word in which others have typed is left out: they may have
+    /// replaced it by a word that shares some characters by chance.
+    fn remains_of(&self, old: Range<usize>) -> impl Iterator<Item = usize> {
+        let mut end = old.start;
+        let pieces = words(&self.base[old]).into_iter().map(move |piece| {
+            end += piece.len();
+            end - piece.len()..end
+        });
+        let removed = pieces.filter(|piece| !(self.is_whole_word(piece) && self.is_retyped(piece)));
+        removed.flatten().filter_map(|at| self.kept[at])
+    }
+
+    fn is_whole_word(&self, range: &Range<usize>) -> bool {
+        let is_cut = |at| Boundary::WordStart.is_at(self.base, at) || Boundary::WordEnd.is_at(self.base, at);
+        is_cut(range.start) && is_cut(range.end)
+    }
+
+    /// Whether others have inserted characters into a range of the base, or in place of some of its characters.
+    fn is_retyped(&self, range: &Range<usize>) -> bool {
+        let first = self.others.partition_point(|edit| edit.old.end <= range.start);
+        self.others[first..].iter().take_while(|edit| edit.old.start < range.end).any(|edit| !edit.new.is_empty())
     }
 
     /// Whether others seem to have removed characters near a position of the base. They may only have moved them.

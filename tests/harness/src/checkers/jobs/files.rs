@@ -134,11 +134,19 @@ impl JobLedger {
     pub(crate) fn has_hidden_name(&self, job: &str, marks: &[Mark], now_ms: i64) -> bool {
         let is_borrowed =
             |file: &FileEntry| file.borrowed_in.first().is_some_and(|first| marks.iter().any(|mark| mark >= first));
-        let is_forgotten = |file: &FileEntry| {
-            let unnamed = file.unnamed_since_ms.map(|since_ms| Duration::from_millis(now_ms.abs_diff(since_ms)));
-            file.was_named && unnamed.zip(self.history).is_some_and(|(unnamed, history)| unnamed > history)
-        };
+        let is_forgotten = |file: &FileEntry| file.was_named && self.has_outlasted_history(file, now_ms);
         self.files.iter().any(|((of, _), file)| of == job && (is_borrowed(file) || is_forgotten(file)))
+    }
+
+    /// Whether one of these writes has made a file that has been without a name for longer than the history reaches.
+    pub(crate) fn has_old_file(&self, job: &str, marks: &[Mark], now_ms: i64) -> bool {
+        let is_own = |file: &FileEntry| marks_in(&file.content).first().is_some_and(|mark| marks.contains(mark));
+        self.files.iter().any(|((of, _), file)| of == job && is_own(file) && self.has_outlasted_history(file, now_ms))
+    }
+
+    fn has_outlasted_history(&self, file: &FileEntry, now_ms: i64) -> bool {
+        let unnamed = file.unnamed_since_ms.map(|since_ms| Duration::from_millis(now_ms.abs_diff(since_ms)));
+        unnamed.zip(self.history).is_some_and(|(unnamed, history)| unnamed > history)
     }
 
     /// Whether one of these writes has, or builds on, a file that a technician has made or borrowed. After a loss, any name may be new to a cluster.

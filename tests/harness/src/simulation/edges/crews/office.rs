@@ -393,7 +393,9 @@ impl Desk {
                 if write.base.is_none() { marks_in(json!(write.value).to_string().as_bytes()) } else { Vec::new() };
             (ledger.has_any_arrived(marks) || ledger.has_any_arrived(&shown)).then_some(Excuse::ItemHasArrived)
         } else if says("it names a removed file") {
-            ledger.has_hidden_name(job, marks, books.now_ms).then_some(Excuse::WorkNamesHiddenFile)
+            // Only work from before the upgrade gets these words. Its upload does not prove who has supplied the bytes.
+            let is_unproven = says("may not have been able to") && ledger.has_old_file(job, marks, books.now_ms);
+            (is_unproven || ledger.has_hidden_name(job, marks, books.now_ms)).then_some(Excuse::WorkNamesHiddenFile)
         } else if says("has not uploaded to this cluster yet") {
             (ledger.is_linked && ledger.has_file_in(job, marks)).then_some(Excuse::WorkNamesUnsentFile)
         } else if says("it changes a document that does not exist") {

@@ -105,6 +105,8 @@ proptest! {
     fn replicas_converge(events in proptest::collection::vec(event(), 1..60), shards in prop_oneof![Just(1_u16), Just(4)]) {
         let mut world = world(shards);
         let contested = Vec::from_iter(FIELDS.into_iter().filter(|field| has_contested_object(&events, field)));
+        let deletes_of = |key| events.iter().filter(|it| matches!(it, Event::Write { key: own, write: Write::Delete, .. } if *own == key)).count();
+        let has_second_delete = (0..KEYS.len()).any(|key| deletes_of(key) > 1);
         for event in events {
             happen(&mut world, event);
         }
@@ -123,6 +125,7 @@ proptest! {
             detail.starts_with("the document was ")
                 || detail.contains("builds on")
                 || (has_epochs && detail.starts_with("others have deleted the document, and have created another"))
+                || (has_epochs && has_second_delete && detail.starts_with("the delete would also drop the edits of an earlier document"))
                 || (has_epochs && REFUSALS.iter().any(|refusal| detail.contains(refusal)))
                 || (has_epochs && contested.iter().any(|field| detail.starts_with(&format!("others have changed /{field} too"))))
         };

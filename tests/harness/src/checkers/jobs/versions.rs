@@ -129,8 +129,13 @@ impl JobLedger {
         self.check_forbidden(&shown, version.checks, &change);
         self.check_undo(key, history, &version);
         if version.content.is_null() && version.conflicts > 0 {
-            // Over a link, the delete may be the later one to arrive.
-            history.arrived().chain(new.iter().copied()).for_each(|mark| self.write(mark).has_met_delete = true);
+            // Over a link, a delete can arrive after the writes that it has not seen.
+            let is_linked = self.is_linked;
+            history
+                .arrived()
+                .filter(|_| is_linked)
+                .chain(new.iter().copied())
+                .for_each(|mark| self.write(mark).has_met_delete = true);
         }
         if version.is_erased {
             self.check_erasure(key);

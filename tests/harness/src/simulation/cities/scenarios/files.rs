@@ -31,14 +31,14 @@ impl Cities {
         if is_held {
             self.lines.mend();
         }
-        self.await_collection()?;
+        self.await_deletion_of_files()?;
         self.lines.mend();
         self.patch(BERLIN, &at, json!({ "berlin": null }))?;
         check(self.at_rest(&at)?.contains("cover"), "the name has not crossed the link")?;
         check(self.munich_has(&file)?, "the file was deleted before its name came")?;
 
         self.patch(BERLIN, &at, json!({ "cover": null }))?;
-        self.await_collection()?;
+        self.await_deletion_of_files()?;
         check(!self.munich_has(&file)?, "an unnamed file stays")
     }
 
@@ -53,11 +53,11 @@ impl Cities {
             content: content.as_object().and_then(|fields| View::of(fields).ok()),
         };
         self.log_in_berlin(&file.at, LinkNote::Strand(entry.clone()))?;
-        self.await_collection()?;
+        self.await_deletion_of_files()?;
 
         self.patch(BERLIN, &file.at, content)?;
         self.log_in_berlin(&file.at, LinkNote::Discard(entry.id()))?;
-        self.await_collection()?;
+        self.await_deletion_of_files()?;
         check(self.munich_has(&file)?, "the file has not crossed the link again")
     }
 
@@ -84,7 +84,7 @@ impl Cities {
     }
 
     /// Waits until the clusters have deleted the files that nothing names.
-    fn await_collection(&mut self) -> Result<(), String> {
+    fn await_deletion_of_files(&mut self) -> Result<(), String> {
         self.world.pass(VERIFIED_EVERY + 3 * A_WHILE)
     }
 

@@ -71,7 +71,7 @@ pub(in crate::simulation) struct Books {
     pub(super) teams: BTreeMap<String, &'static str>,
     /// For each device, the first write after it has caught up with the last loss or its last move. [`Mark::MAX`] from a loss until then.
     pub(super) caught_up: BTreeMap<String, Mark>,
-    /// The devices that have got the URLs of another cluster.
+    /// The devices that have got the URLs of another cluster, and have not arrived there.
     pub(super) sent_away: BTreeSet<String>,
     /// The devices that have said hello since the last loss. Only a hello makes a device follow a restored core.
     pub(super) greeted: BTreeSet<String>,

@@ -101,6 +101,7 @@ fn note_timeline(device: &Origin, timeline: Timeline, company: &Company) {
     let books = &mut *company.books();
     if books.timelines.insert(device.clone(), timeline).is_some_and(|before| before != timeline) {
         books.caught_up.insert(device.to_string(), books.ledger.next_mark());
+        books.sent_away.remove(device.as_str());
     }
 }
 

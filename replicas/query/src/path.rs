@@ -32,7 +32,9 @@ impl Path {
 
     /// Dots separate names. A backslash takes the special meaning from the next character.
     pub(crate) fn parse(text: &str) -> Result<Self, Problem> {
-        limits::check("a path", text.len(), limits::PATH_BYTES_MAX, "bytes")?;
+        // Printing a path can add escapes, and the result must still be within the limit.
+        let escapes = text.matches('\\').count() - text.matches(r"\\").count();
+        limits::check("a path", text.len() - escapes, limits::PATH_BYTES_MAX, "bytes")?;
         let refuse = |reason: &str| malformed(format!("the path {} {reason}", quoted(text)));
         if text == "$key" {
             return Ok(Self::Key);
@@ -169,5 +171,19 @@ impl fmt::Display for Path {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_path_is_read_again_after_it_was_printed() {
+        for character in ["]", r"\\", r"\."] {
+            let names = field_names(&character.repeat(limits::PATH_BYTES_MAX)).unwrap();
+            assert_eq!(field_names(&field_path(&names)), Ok(names));
+            assert!(field_names(&character.repeat(limits::PATH_BYTES_MAX + 1)).is_err());
+        }
     }
 }

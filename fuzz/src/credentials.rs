@@ -46,17 +46,20 @@ pub fn check(data: &[u8]) {
     };
     let jwt = signed_jwt();
     let public = EdgeKey::from_pkcs8(&KEY).expect("the key is valid").public();
-    within_memory(READ_BYTES_MAX + READ_FACTOR_MAX * text.len(), || {
+    // The report of a failed assertion can exceed this limit, so the assertions come afterwards.
+    let (is_accepted, right, token, enrolment) = within_memory(READ_BYTES_MAX + READ_FACTOR_MAX * text.len(), || {
         drop(claimed_name(&text));
-        assert!(verify(&text, &public, CLUSTER, NOW_MS).is_err() || text == jwt, "{text}");
-        if let Ok(right) = text.parse::<AnyRight>() {
-            assert_eq!(right.to_string().parse(), Ok(right), "{text}");
-        }
-        if let Ok(token) = text.parse::<Token>() {
-            assert_eq!(token.reveal(), text);
-        }
-        if let Ok(token) = text.parse::<EnrolmentToken>() {
-            assert_eq!(token.reveal().parse(), Ok(token), "{text}");
-        }
+        let is_accepted = verify(&text, &public, CLUSTER, NOW_MS).is_ok();
+        (is_accepted, text.parse::<AnyRight>(), text.parse::<Token>(), text.parse::<EnrolmentToken>())
     });
+    assert!(!is_accepted || text == jwt, "{text:?}");
+    if let Ok(right) = right {
+        assert_eq!(right.to_string().parse(), Ok(right), "{text:?}");
+    }
+    if let Ok(token) = token {
+        assert_eq!(token.reveal(), text);
+    }
+    if let Ok(token) = enrolment {
+        assert_eq!(token.reveal().parse(), Ok(token), "{text:?}");
+    }
 }

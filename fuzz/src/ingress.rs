@@ -132,6 +132,7 @@ impl Subject {
             match within_memory(MEMORY_BYTES_MAX, || document.merge_linked(deltas)) {
                 Err(_) | Ok(None) => assert_eq!(document.version(), before.version()),
                 Ok(Some(_)) => {
+                    record_deletes(before.as_ref(), document.as_mut());
                     let loaded = within_memory(MEMORY_BYTES_MAX, || self.engine.load(&document.save()));
                     assert_eq!(Shown::of(loaded.expect("what is stored can be read").as_ref()), Shown::of(&*document));
                     assert!(matches!(document.merge_linked(deltas), Ok(None)), "it would circulate for ever");
@@ -142,6 +143,7 @@ impl Subject {
 
     /// Checks a document after a delta was merged, and the delta that other replicas get.
     fn check_taken(&self, delta: &Delta, before: &dyn MergeDocument, document: &mut dyn MergeDocument, given: &Delta) {
+        let recorded = record_deletes(before, document);
         let shown = Shown::of(document);
         // The document is still empty if the delta was empty.
         if document.version() != Version::default() {
@@ -153,11 +155,19 @@ impl Subject {
             assert_eq!(Shown::of(fresh.as_ref()), shown);
         }
         let mut other = before.scratch();
-        other.merge(given).expect("others take what the core has taken");
+        for delta in std::iter::once(given).chain(&recorded) {
+            other.merge(delta).expect("others take what the core has taken");
+        }
         assert_eq!(Shown::of(other.as_ref()), shown);
         document.merge_from(delta, &author("one"), NOW_MS).expect("taking it twice is harmless");
         assert_eq!(Shown::of(document), shown);
     }
+}
+
+/// A delete that has lost against an edit is not saved with its document. So the core records it in a change of its own.
+fn record_deletes(before: &dyn MergeDocument, document: &mut dyn MergeDocument) -> Option<Delta> {
+    let recorded = document.has_overruled_delete().then(|| document.clear_deleted(&before.version(), &author("core")));
+    recorded.transpose().expect("a merged delete can be recorded").flatten()
 }
 
 impl Kind {

@@ -8,7 +8,7 @@ use jiff::{Span, Timestamp, ZonedDateTime};
 use skerry_model::document;
 use skerry_model::env::{Clock as _, SystemClock};
 use skerry_model::problem::Problem;
-use skerry_query::field_names;
+use skerry_query::{WrittenTime, field_names};
 
 use crate::bodies::TOKEN_DAYS_MAX;
 use crate::duration;
@@ -67,7 +67,8 @@ pub fn now() -> ZonedDateTime {
 /// Reads a time such as `2026-03-29T14:03:00Z`, `2026-03-29 14:03`, `14:03` or `2h ago`. Without an offset it is in the zone of `now`,
 /// and without a date it is the most recent one. `None` if the text is no time.
 pub fn time(text: &str, now: &ZonedDateTime) -> Result<Option<Timestamp>, TimeError> {
-    if let Ok(time) = text.parse() {
+    // An option reads a time as a document does. The library also reads the compact forms of ISO 8601.
+    if let Some(time) = WrittenTime::parse(text).and_then(WrittenTime::instant).or_else(|| text.parse().ok()) {
         return Ok(Some(time));
     }
     if text.ends_with("ago") {

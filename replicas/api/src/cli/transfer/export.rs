@@ -19,6 +19,7 @@ use skerry_query::{Answer, Find, Query};
 
 use super::Error;
 use super::attachments::FolderArguments;
+use super::tally::documents;
 use crate::cli::output::SPINNER_TICK;
 use crate::cli::{Output, Past};
 use crate::client::Client;
@@ -106,7 +107,7 @@ impl Export {
         };
         bar.finish_and_clear();
         let exported = exported?;
-        output.note(&format!("exported {} documents of {}", exported.count, self.collection));
+        output.note(&format!("exported {} of {}", documents(exported.count), self.collection));
         match if before == Pages::Incomplete { before } else { self.pages(client).await? } {
             Pages::Incomplete => output.warn(
                 "the export may be only a part: this server does not hold all these documents, or is still copying. Export at a \

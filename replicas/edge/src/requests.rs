@@ -83,7 +83,7 @@ impl Request {
     pub async fn call(&self, edge: &Edge, body: &str) -> Answer<String> {
         let id = || self.id.clone().unwrap_or_default();
         Ok(match self.op {
-            RequestKind::Get => json(&get(edge, self.address()?).await?),
+            RequestKind::Get => get(edge, self.address()?).await?,
             RequestKind::Transact => {
                 self.transact(edge, TransactionBody::from_json(body.as_bytes())?.try_into()?).await?
             }
@@ -158,13 +158,13 @@ impl Request {
     }
 }
 
-async fn get(edge: &Edge, at: Address) -> Answer<Option<Found>> {
+async fn get(edge: &Edge, at: Address) -> Answer<String> {
     let key = at.key.clone();
     match edge.get(at).await {
         Ok(Read { view, stamp, conflicts, .. }) => {
-            Ok(Some(Found { key, etag: stamp.etag, conflicts, state: stamp.state, view }))
+            Ok(text(Found { key, etag: stamp.etag, conflicts, state: stamp.state, view }.to_json()))
         }
-        Err(problem) if problem.kind == ProblemKind::DocumentNotFound => Ok(None),
+        Err(problem) if problem.kind == ProblemKind::DocumentNotFound => Ok("null".to_owned()),
         Err(problem) => Err(problem),
     }
 }

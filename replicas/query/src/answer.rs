@@ -11,6 +11,9 @@ use skerry_model::{DocumentKey, IndexName};
 
 use crate::{json, malformed};
 
+/// Room for the fields around a view, or around an array of documents.
+const FRAME_BYTES: usize = 256;
+
 /// The answer to a query.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
@@ -158,24 +161,35 @@ impl Found {
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, Problem> {
         serde_json::from_slice(self.view.bytes()).map_err(|error| malformed(error.to_string()).about(&self.key))
     }
+
+    /// The same JSON that serde writes, but without parsing the view.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn to_json(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(FRAME_BYTES + self.view.bytes().len());
+        self.push_json(&mut out);
+        out
+    }
+
+    fn push_json(&self, out: &mut Vec<u8>) {
+        json::push(out, "{\"key\":", self.key.as_str());
+        json::push(out, ",\"etag\":", &self.etag);
+        json::push(out, ",\"conflicts\":", &self.conflicts);
+        json::push(out, ",\"state\":", &self.state);
+        out.extend_from_slice(b",\"value\":");
+        out.extend_from_slice(self.view.bytes());
+        out.push(b'}');
+    }
 }
 
 /// Appends `before` as it is, then the documents as a JSON array.
 pub(crate) fn push_documents(out: &mut Vec<u8>, before: &str, documents: &[Found]) {
-    /// Room for the fields around a view, and for those around the array.
-    const FRAME_BYTES: usize = 192;
     out.reserve(documents.iter().fold(FRAME_BYTES, |bytes, found| bytes + FRAME_BYTES + found.view.bytes().len()));
     out.extend_from_slice(before.as_bytes());
     out.push(b'[');
     for found in documents {
         json::separate(out);
-        json::push(out, "{\"key\":", found.key.as_str());
-        json::push(out, ",\"etag\":", &found.etag);
-        json::push(out, ",\"conflicts\":", &found.conflicts);
-        json::push(out, ",\"state\":", &found.state);
-        out.extend_from_slice(b",\"value\":");
-        out.extend_from_slice(found.view.bytes());
-        out.push(b'}');
+        found.push_json(out);
     }
     out.push(b']');
 }

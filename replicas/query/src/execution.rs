@@ -26,7 +26,7 @@ use crate::limits::{
 use crate::page::PageBuilder;
 use crate::path::Path;
 use crate::plan::{self, Plan};
-use crate::{Answer, Count, Explanation, Found, Index, KeyRange, Query, Source};
+use crate::{Answer, Candidate, Count, Explanation, Found, Index, KeyRange, Query, Source};
 
 /// One run of a query. Call [`Self::step`] until it returns true, then [`Self::finish`].
 #[derive(Debug)]
@@ -138,7 +138,7 @@ impl Execution {
     /// Before the first step: ignores the source's entries and document for a key, and takes this document instead.
     #[doc(hidden)]
     pub fn replace(&mut self, key: &DocumentKey, found: Option<Found>) -> Result<(), Problem> {
-        let is_new = self.replaced.insert(hash(key));
+        let is_new = self.replaced.insert(hash(key.as_str()));
         found.filter(|_| is_new).map_or(Ok(()), |found| self.add_unplanned(found))
     }
 
@@ -214,8 +214,9 @@ impl Execution {
 
     fn add_unplanned(&mut self, found: Found) -> Result<(), Problem> {
         self.examined += 1;
-        let matches = self.whole.0.matches(&mut self.late_matcher, &found.key, &found.view);
-        if matches.ok_or_else(|| self.too_costly(Budget::MatchWork))? { self.add(None, found) } else { Ok(()) }
+        let matches = self.whole.0.matches(&mut self.late_matcher, found.key.as_str(), &found.view);
+        let matches = matches.ok_or_else(|| self.too_costly(Budget::MatchWork))?;
+        if matches { self.add(None, Candidate::Decoded(found)) } else { Ok(()) }
     }
 
     /// The index entries and scanned documents that all plans have examined.
@@ -272,17 +273,18 @@ impl Execution {
     fn sample_first_documents(&mut self, source: &mut dyn Source) -> Result<(), Problem> {
         let range = KeyRange::with_prefix(self.query.prefix().as_bytes());
         for shard in 0..self.shards {
-            for found in source.scan(shard, &range, SAMPLE_ROWS.div_ceil(self.shards))?.documents {
-                self.sample(&found);
+            for candidate in source.candidates(shard, &range, SAMPLE_ROWS.div_ceil(self.shards))?.documents {
+                self.sample(&candidate);
             }
         }
         Ok(())
     }
 
-    fn sample(&mut self, found: &Found) {
+    fn sample(&mut self, candidate: &Candidate) {
+        let root = Json(candidate.view().bytes());
         let paths =
             self.query.0.constraints.equalities.iter().take(2 * INDEX_FIELDS_MAX).map(|equality| &equality.path);
-        let is_array = |path: &&Path| Json(&path.value(&found.key, Json(found.view.bytes()))).kind() == JsonType::Array;
+        let is_array = |path: &&Path| Json(&path.value(candidate.key(), root)).kind() == JsonType::Array;
         self.arrays.extend(paths.filter(is_array).cloned());
     }
 

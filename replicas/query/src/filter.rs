@@ -7,7 +7,6 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use regex_lite::Regex;
-use skerry_model::DocumentKey;
 
 use crate::json::{Json, JsonType};
 use crate::order;
@@ -97,7 +96,7 @@ impl Matcher {
     }
 
     /// `None` once the budget is spent.
-    pub(crate) fn matches(&mut self, filter: &Filter, key: &DocumentKey, root: Json<'_>) -> Option<bool> {
+    pub(crate) fn matches(&mut self, filter: &Filter, key: &str, root: Json<'_>) -> Option<bool> {
         let holds = self.holds(filter, key, root);
         self.spend(0).then_some(holds)
     }
@@ -106,7 +105,7 @@ impl Matcher {
     pub(crate) fn matches_entry<'e>(
         &mut self,
         filter: &Filter,
-        key: &DocumentKey,
+        key: &str,
         value_at: &dyn Fn(&Path) -> &'e [u8],
     ) -> Option<bool> {
         let mut holds = |part| self.matches_entry(part, key, value_at) == Some(true);
@@ -128,7 +127,7 @@ impl Matcher {
         self.work <= self.work_max
     }
 
-    fn holds(&mut self, filter: &Filter, key: &DocumentKey, root: Json<'_>) -> bool {
+    fn holds(&mut self, filter: &Filter, key: &str, root: Json<'_>) -> bool {
         /// The work for a part of a filter, however small the value is.
         const PART_WORK: usize = 8;
         let bytes = if matches!(filter, Filter::Test(..)) { root.0.len() } else { 0 };
@@ -139,7 +138,7 @@ impl Matcher {
             Filter::And(parts) => parts.iter().all(|part| self.holds(part, key, root)),
             Filter::Or(parts) => parts.iter().any(|part| self.holds(part, key, root)),
             Filter::Not(inner) => !self.holds(inner, key, root),
-            Filter::KeyPrefix(prefix) => key.as_str().starts_with(prefix),
+            Filter::KeyPrefix(prefix) => key.starts_with(prefix),
             Filter::Search(search) => {
                 self.spend(root.0.len() * (search.terms.len() + 4 * search.fields.len()))
                     && search.relevance(key, root).is_some()
@@ -156,7 +155,7 @@ impl Matcher {
         }
     }
 
-    fn passes(&mut self, test: &Test, key: &DocumentKey, value: Json<'_>) -> bool {
+    fn passes(&mut self, test: &Test, key: &str, value: Json<'_>) -> bool {
         match test {
             Test::OneOf(values) => values.binary_search_by(|one| one.as_slice().cmp(value.0)).is_ok(),
             Test::Compare(comparison) if value.kind() != Json(&comparison.operand).kind() => false,

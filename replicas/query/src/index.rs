@@ -126,7 +126,7 @@ impl Index {
     /// The entries of a document, sorted and distinct. Each includes the key. An empty array at a field with `[]` gives none.
     #[must_use]
     pub fn entries(&self, key: &DocumentKey, view: &View) -> Vec<Vec<u8>> {
-        self.regular_entries(key, Json(view.bytes())).unwrap_or_else(|| {
+        self.regular_entries(key.as_str(), Json(view.bytes())).unwrap_or_else(|| {
             let mut entry = vec![OVERFLOW];
             order::push_text(&mut entry, key.as_str(), false);
             vec![entry]
@@ -150,12 +150,7 @@ impl Index {
         self.columns.iter().position(|column| column.path == *path).filter(|at| self.multikey != Some(*at))
     }
 
-    fn word_entries(
-        &self,
-        key: &DocumentKey,
-        root: Json<'_>,
-        (before, behind): (&[u8], &[u8]),
-    ) -> Option<Vec<Vec<u8>>> {
+    fn word_entries(&self, key: &str, root: Json<'_>, (before, behind): (&[u8], &[u8])) -> Option<Vec<Vec<u8>>> {
         let (mut entries, mut entry) = (BTreeSet::new(), before.to_vec());
         let mut room = Some(ENTRIES_BYTES_MAX + WORD_ENTRIES_GROWTH_MAX * root.0.len());
         for (number, field) in self.words.iter().enumerate() {
@@ -174,14 +169,14 @@ impl Index {
         room.map(|_| entries.into_iter().collect())
     }
 
-    fn regular_entries(&self, key: &DocumentKey, root: Json<'_>) -> Option<Vec<Vec<u8>>> {
-        let mut entry = Vec::with_capacity(16 * self.columns.len() + key.as_str().len());
+    fn regular_entries(&self, key: &str, root: Json<'_>) -> Option<Vec<Vec<u8>>> {
+        let mut entry = Vec::with_capacity(16 * self.columns.len() + key.len());
         entry.push(REGULAR);
         let mut gap = None;
         for (at, column) in self.columns.iter().enumerate() {
             match &column.path {
                 _ if self.multikey == Some(at) => gap = Some((entry.len(), column)),
-                Path::Key => order::push_text(&mut entry, key.as_str(), column.descending),
+                Path::Key => order::push_text(&mut entry, key, column.descending),
                 path => {
                     let value = path.value(key, root);
                     if Json(&value).is_container() {

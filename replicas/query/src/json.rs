@@ -4,6 +4,7 @@
 
 use std::borrow::Cow;
 
+use memchr::memchr2;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -91,21 +92,25 @@ fn take_value<'a>(rest: &mut &'a [u8]) -> Option<Json<'a>> {
             b',' | b':' if depth == 0 => break,
             b'{' | b'[' => depth += 1,
             b'}' | b']' => depth -= 1,
-            b'"' => {
-                at += 1;
-                while at < bytes.len() && bytes[at] != b'"' {
-                    if bytes[at] == b'\\' {
-                        at += 1;
-                    }
-                    at += 1;
-                }
-            }
+            b'"' => at = closing_quote(bytes, at + 1),
             _ => {}
         }
         at += 1;
     }
     *rest = bytes.get(at + 1..).unwrap_or_default();
     bytes.get(..at).filter(|value| !value.is_empty()).map(Json)
+}
+
+/// Where the string ends whose content begins at `at`. The length of `bytes` if it never ends.
+fn closing_quote(bytes: &[u8], mut at: usize) -> usize {
+    while let Some(found) = bytes.get(at..).and_then(|rest| memchr2(b'"', b'\\', rest)) {
+        at += found;
+        if bytes[at] == b'"' {
+            return at;
+        }
+        at += 2;
+    }
+    bytes.len()
 }
 
 /// The bytes that a view has for this value.
@@ -130,5 +135,25 @@ pub(crate) fn push<T: Serialize + ?Sized>(out: &mut Vec<u8>, before: &str, value
 pub(crate) fn separate(out: &mut Vec<u8>) {
     if !matches!(out.last(), Some(b'{' | b'[')) {
         out.push(b',');
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        /// The strings are longer than a step of the vectorized search, and full of the bytes that end a value.
+        #[test]
+        fn elements_are_those_that_serde_has_written(strings in prop::collection::vec(r#"[a"\\,:\]}ü]{0,70}"#, 0..4)) {
+            let array = canonical(&strings.clone().into());
+            let found: Vec<_> = Json(&array).elements().map(|element| element.text().into_owned()).collect();
+            prop_assert_eq!(found, strings);
+            for end in 0..array.len() {
+                prop_assert!(Json(&array[..end]).elements().all(|element| element.0.len() < end));
+            }
+        }
     }
 }

@@ -7,12 +7,16 @@
 //! Invariant: an index changes the cost of a query, never its answer. Indexes only propose documents. Each document is
 //! matched and ordered by its own view.
 //!
+//! A scan filters, sorts and groups the bytes of stored rows, and decodes only the documents that enter a page (`candidate.rs`).
+//!
 //! The best indexes and the scan take turns, so a bad plan cannot fail a query. A word index has an entry for each word. The entries of a
 //! search's last word are in the order of relevance, so a page of common words ends early. A rival plan intersects the entries of all
 //! words before it reads a document (`execution/intersection.rs`). [`Answer`] is a released enum, so groups travel as the only document
 //! of a page (`group/mod.rs`).
 
 mod answer;
+#[doc(hidden)]
+mod candidate;
 mod compat;
 mod constraint;
 mod cursor;
@@ -42,6 +46,8 @@ mod unique;
 mod words;
 
 pub use answer::{Answer, Count, Explanation, Found, FoundPage, IndexList, IndexState, IndexStatus};
+#[doc(hidden)]
+pub use candidate::{Candidate, Candidates, RowDecoder, StoredDocument};
 #[doc(hidden)]
 pub use cursor::cursor_at_present;
 pub use execution::Execution;

@@ -48,15 +48,21 @@ impl fmt::Display for SortField {
 }
 
 /// The position of a document in an order: its encoded sort values.
-pub(crate) fn position(order: &[SortField], key: &DocumentKey, root: Json<'_>) -> Vec<u8> {
-    let mut out = Vec::with_capacity(16 * order.len() + key.as_str().len());
+pub(crate) fn position(order: &[SortField], key: &str, root: Json<'_>) -> Vec<u8> {
+    let mut out = Vec::with_capacity(16 * order.len() + key.len());
+    write_position(&mut out, order, key, root);
+    out
+}
+
+/// Like [`position`], into a buffer whose content it replaces.
+pub(crate) fn write_position(out: &mut Vec<u8>, order: &[SortField], key: &str, root: Json<'_>) {
+    out.clear();
     for field in order {
         match &field.path {
-            Path::Key => push_text(&mut out, key.as_str(), field.descending),
-            path => push(&mut out, Json(&path.value(key, root)), field.descending),
+            Path::Key => push_text(out, key, field.descending),
+            path => push(out, Json(&path.value(key, root)), field.descending),
         }
     }
-    out
 }
 
 pub(crate) fn encode(value: Json<'_>, descending: bool) -> Vec<u8> {

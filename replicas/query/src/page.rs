@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 
 use skerry_model::DocumentKey;
+use skerry_model::policy::ConflictCount;
+use skerry_model::problem::Problem;
 
 use crate::cursor::Cursor;
+use crate::json::Json;
 use crate::query::Compiled;
-use crate::{Found, FoundPage};
+use crate::{Candidate, Found, FoundPage, order};
 
 #[derive(Debug, Default)]
 pub(crate) struct PageBuilder {
@@ -15,6 +18,8 @@ pub(crate) struct PageBuilder {
     bytes: usize,
     /// The position and key of the first document that did not fit.
     next: Option<(Vec<u8>, DocumentKey)>,
+    /// A buffer for the position of the next document.
+    position: Vec<u8>,
 }
 
 impl PageBuilder {
@@ -30,11 +35,14 @@ impl PageBuilder {
             && !self.documents.contains_key(position)
     }
 
-    pub(crate) fn add(&mut self, query: &Compiled, mut found: Found) {
-        let position = query.position(&found.key, &found.view);
-        if !self.wants(query, &position) {
-            return;
+    pub(crate) fn add(&mut self, query: &Compiled, candidate: Candidate) -> Result<(), Problem> {
+        order::write_position(&mut self.position, &query.order, candidate.key(), Json(candidate.view().bytes()));
+        if !self.wants(query, &self.position) {
+            return Ok(());
         }
+        let position = self.position.clone();
+        let mut found = candidate.decode()?;
+        found.conflicts = ConflictCount(found.conflicts).open();
         if let Some(projection) = &query.projection {
             found.view = projection.apply(&found.view);
         }
@@ -49,6 +57,7 @@ impl PageBuilder {
             let (position, found) = last.remove_entry();
             (self.bytes, self.next) = (bytes_before, Some((position, found.key)));
         }
+        Ok(())
     }
 
     pub(crate) fn finish(self, query: &Compiled, complete: bool, moment: Option<&str>) -> FoundPage {

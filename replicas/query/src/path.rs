@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::fmt::{self, Write};
 use std::sync::Arc;
 
-use skerry_model::DocumentKey;
 use skerry_model::problem::Problem;
 
 use crate::json::{self, Json, JsonType};
@@ -69,7 +68,7 @@ impl Path {
     }
 
     /// Whether `visit` returns true for a value at this path. The path passes through arrays of objects.
-    pub(crate) fn any(&self, key: &DocumentKey, root: Json<'_>, visit: &mut Visitor<'_>) -> bool {
+    pub(crate) fn any(&self, key: &str, root: Json<'_>, visit: &mut Visitor<'_>) -> bool {
         match self {
             Self::Key | Self::Folded(_) | Self::Relevance(_) => visit(Some(Json(&self.value(key, root)))),
             Self::Fields(names) => reach(root, names, visit),
@@ -77,7 +76,7 @@ impl Path {
     }
 
     /// Visits all that an equality can match: each value at this path and its elements, and null for a missing field.
-    pub(crate) fn for_each(&self, key: &DocumentKey, root: Json<'_>, visit: &mut dyn FnMut(Json<'_>)) {
+    pub(crate) fn for_each(&self, key: &str, root: Json<'_>, visit: &mut dyn FnMut(Json<'_>)) {
         self.any(key, root, &mut |value| {
             let value = value.unwrap_or(Json::NULL);
             visit(value);
@@ -89,10 +88,10 @@ impl Path {
     }
 
     /// The value to sort by. If the path passes through an array, it is the array of all values that the path reaches.
-    pub(crate) fn value<'a>(&self, key: &DocumentKey, root: Json<'a>) -> Cow<'a, [u8]> {
+    pub(crate) fn value<'a>(&self, key: &str, root: Json<'a>) -> Cow<'a, [u8]> {
         let names = match self {
             Self::Fields(names) => names,
-            Self::Key => return json::string(key.as_str()).into(),
+            Self::Key => return json::string(key).into(),
             Self::Relevance(search) => return json::string(&search.relevance(key, root).unwrap_or_default()).into(),
             Self::Folded(path) => {
                 let value = path.value(key, root);

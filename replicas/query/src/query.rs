@@ -148,8 +148,7 @@ impl Query {
     #[doc(hidden)]
     #[must_use]
     pub fn admits(&self, key: &DocumentKey, view: &View) -> bool {
-        let holds = |readable| Matcher::new(usize::MAX).matches(readable, key, Json(view.bytes())) == Some(true);
-        self.0.readable.as_ref().is_none_or(holds)
+        self.0.admits(key.as_str(), view)
     }
 
     /// Whether the filter lets only documents of a selector pass.
@@ -177,7 +176,7 @@ impl Query {
     /// Whether a document has the prefix and matches the filter. The work for this has no limit.
     #[must_use]
     pub fn matches(&self, key: &DocumentKey, view: &View) -> bool {
-        self.0.matches(&mut Matcher::new(usize::MAX), key, view) == Some(true)
+        self.0.matches(&mut Matcher::new(usize::MAX), key.as_str(), view) == Some(true)
     }
 
     /// The moment that [`crate::Execution::finish`] put into the cursor.
@@ -275,11 +274,16 @@ impl Compiled {
     }
 
     /// `None` once the budget of the matcher is spent.
-    pub(crate) fn matches(&self, matcher: &mut Matcher, key: &DocumentKey, view: &View) -> Option<bool> {
-        Some(key.as_str().starts_with(&self.prefix) && matcher.matches(&self.filter, key, Json(view.bytes()))?)
+    pub(crate) fn admits(&self, key: &str, view: &View) -> bool {
+        let holds = |readable| Matcher::new(usize::MAX).matches(readable, key, Json(view.bytes())) == Some(true);
+        self.readable.as_ref().is_none_or(holds)
     }
 
-    pub(crate) fn position(&self, key: &DocumentKey, view: &View) -> Vec<u8> {
+    pub(crate) fn matches(&self, matcher: &mut Matcher, key: &str, view: &View) -> Option<bool> {
+        Some(key.starts_with(&self.prefix) && matcher.matches(&self.filter, key, Json(view.bytes()))?)
+    }
+
+    pub(crate) fn position(&self, key: &str, view: &View) -> Vec<u8> {
         order::position(&self.order, key, Json(view.bytes()))
     }
 }

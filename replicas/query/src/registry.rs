@@ -133,11 +133,11 @@ impl<T> Registry<T> {
         let mut ids = watched.record_change(hash(key));
         ids.extend(watched.grouping.iter().filter(|id| key.as_str().starts_with(self.queries[id].query.prefix())));
         if let Some(view) = view {
-            for id in watched.candidates.of(key, Json(view.bytes())) {
+            for id in watched.candidates.of(key.as_str(), Json(view.bytes())) {
                 let LiveQuery { query, last, .. } = &self.queries[&id];
                 if !ids.contains(&id)
-                    && query.0.matches(&mut Matcher::new(LIVE_MATCH_WORK), key, view) != Some(false)
-                    && last.as_ref().is_none_or(|last| query.0.position(key, view) <= *last)
+                    && query.0.matches(&mut Matcher::new(LIVE_MATCH_WORK), key.as_str(), view) != Some(false)
+                    && last.as_ref().is_none_or(|last| query.0.position(key.as_str(), view) <= *last)
                 {
                     ids.insert(id);
                 }

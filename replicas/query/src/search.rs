@@ -6,7 +6,6 @@
 
 use serde::Deserialize;
 use serde_json::Value;
-use skerry_model::DocumentKey;
 use skerry_model::attachment::Attachment;
 use skerry_model::problem::Problem;
 
@@ -66,7 +65,7 @@ impl Search {
     }
 
     /// Lower is better. `None` if the document does not match.
-    pub(crate) fn relevance(&self, key: &DocumentKey, root: Json<'_>) -> Option<String> {
+    pub(crate) fn relevance(&self, key: &str, root: Json<'_>) -> Option<String> {
         const _: () = assert!(SEARCH_TERMS_MAX <= u64::BITS as usize);
         let (mut found, mut completion) = (0_u64, String::new());
         for (number, field) in self.fields.iter().enumerate() {
@@ -92,7 +91,7 @@ pub(crate) fn tagged(field: usize, word: &str) -> String {
 }
 
 impl WordRules {
-    pub(crate) fn for_each_word(self, field: &Path, key: &DocumentKey, root: Json<'_>, visit: &mut dyn FnMut(&str)) {
+    pub(crate) fn for_each_word(self, field: &Path, key: &str, root: Json<'_>, visit: &mut dyn FnMut(&str)) {
         field.any(key, root, &mut |value| {
             self.split_value(value.unwrap_or(Json::NULL), visit);
             false

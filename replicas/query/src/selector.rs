@@ -171,7 +171,7 @@ impl Selector {
     pub fn matches(&self, key: &DocumentKey, view: &View) -> bool {
         self.0.iter().all(|Pair { path, value: wanted, .. }| {
             let mut holds = false;
-            path.for_each(key, Json(view.bytes()), &mut |value| holds |= value.0 == wanted);
+            path.for_each(key.as_str(), Json(view.bytes()), &mut |value| holds |= value.0 == wanted);
             holds
         })
     }
@@ -261,7 +261,7 @@ impl SelectorIndex {
     pub fn matching(&self, key: &DocumentKey, view: &View) -> BTreeSet<u64> {
         let mut ids = BTreeSet::new();
         for (path, values) in &self.0 {
-            path.for_each(key, Json(view.bytes()), &mut |value| {
+            path.for_each(key.as_str(), Json(view.bytes()), &mut |value| {
                 let entries = values.get(value.0).into_iter().flatten();
                 ids.extend(entries.filter(|(_, selector)| selector.matches(key, view)).map(|(id, _)| *id));
             });

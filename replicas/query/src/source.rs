@@ -3,7 +3,7 @@
 use skerry_model::DocumentKey;
 use skerry_model::problem::Problem;
 
-use crate::Found;
+use crate::{Candidate, Candidates, Found};
 
 /// The documents and index entries of one collection at the moment of a query. Shards count from 0, and an index is
 /// named by its position in the list given to [`crate::Execution::new`].
@@ -25,6 +25,13 @@ pub trait Source {
     /// # Errors
     /// When the storage cannot be read.
     fn scan(&mut self, shard: usize, range: &KeyRange, limit: usize) -> Result<Scanned, Problem>;
+
+    /// Like [`Self::scan`], but it may leave the documents in their stored form. Most of them never reach the answer.
+    #[doc(hidden)]
+    fn candidates(&mut self, shard: usize, range: &KeyRange, limit: usize) -> Result<Candidates, Problem> {
+        let Scanned { documents, last } = self.scan(shard, range, limit)?;
+        Ok(Candidates { documents: documents.into_iter().map(Candidate::Decoded).collect(), last })
+    }
 
     /// Whether the index can have overflow entries. `false` saves a seek.
     fn may_overflow(&mut self, _shard: usize, _index: usize) -> bool {

@@ -17,9 +17,9 @@ use skerry_model::engine::Delta;
 use skerry_model::{CollectionId, DocumentKey, Origin, PluginDigest, Scn, VersionId};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 
-pub(crate) use self::heads::documents_towards;
 use self::heads::live_head;
 pub use self::heads::{Deleted, StoredHead, documents, stored_head};
+pub(crate) use self::heads::{HeadRow, head_rows};
 use super::catalog::Catalog;
 use super::keys::change::StoredChanges;
 use super::keys::fold::Fold;

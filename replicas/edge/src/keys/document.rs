@@ -5,16 +5,19 @@
 
 use std::ops::Bound;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
+use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use skerry_model::document::{Splice, View};
-use skerry_model::{CollectionId, DocumentKey};
+use skerry_model::policy::ConflictCount;
+use skerry_model::request::VersionState;
+use skerry_model::{CollectionId, DocumentKey, Epoch, PluginDigest, VersionId};
 use skerry_store::KeyRange;
 
 use super::head::Head;
 use super::history::History;
 use super::provisional::Provisional;
-use super::{DocumentId, Error, KeyPart, RowKind, Rows, number};
+use super::{DocumentId, Error, KeyPart, RowKind, Rows, number, strip_compact_format, take_compact};
 
 /// Whether readers find a document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,12 +94,53 @@ impl DocumentRow {
 pub(crate) const ROWS: Rows<((CollectionId, Presence), DocumentKey), DocumentRow> =
     Rows::compact(RowKind::Document, "document");
 
+/// The part of a [`DocumentRow`] that readers see, borrowed from its bytes: the [`Provisional`] if there is one, and else the [`Head`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct ShownRow<'r> {
+    pub(crate) state: VersionState,
+    /// The version of the head.
+    pub(crate) published: Option<VersionId>,
+    pub(crate) content: ShownContent<'r>,
+    pub(crate) seen: Option<&'r [u8]>,
+}
+
+/// The fields that [`Provisional`] and [`Head`] have in common, in their stored order.
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+pub(crate) struct ShownContent<'r> {
+    pub(crate) view: Option<&'r [u8]>,
+    pub(crate) plugin: Option<PluginDigest>,
+    pub(crate) conflicts: ConflictCount,
+    pub(crate) fallback: Option<&'r str>,
+}
+
+impl<'r> ShownRow<'r> {
+    /// Reads only the start of the row, and copies nothing. `None` if the row is empty.
+    pub(crate) fn decode(row: &'r [u8]) -> Result<Option<Self>, Error> {
+        let read = || {
+            let (provisional, rest) = take_compact(strip_compact_format(row)?)?;
+            if let Some((published, content, seen)) = provisional {
+                return Ok(Some(Self { state: VersionState::Provisional, published, content, seen: Some(seen) }));
+            }
+            let (head, _) = take_compact::<Option<(Epoch, VersionId, _, _)>>(rest)?;
+            let state = VersionState::Committed;
+            Ok(head.map(|(_, version, content, seen)| Self { state, published: Some(version), content, seen }))
+        };
+        read().map_err(|reason| ROWS.error(reason))
+    }
+}
+
 pub(crate) fn key(place: &DocumentId, presence: Presence) -> Bytes {
     ROWS.key(((place.collection, presence), place.key.clone()))
 }
 
 pub(crate) fn decode_key(key: &[u8]) -> Result<DocumentId, Error> {
     ROWS.decode_key(key).map(|((collection, _), key)| DocumentId { collection, key })
+}
+
+/// The document's key within a row's key, which `prefix` begins. It shares the memory of the row's key.
+pub(crate) fn key_behind(prefix: &[u8], mut key: Bytes) -> Result<ByteString, Error> {
+    key.advance(prefix.len());
+    ByteString::try_from(key).map_err(|error| ROWS.error(error.to_string()))
 }
 
 /// The rows of one collection and presence whose documents come after `after`, up to and including `up_to`.

@@ -40,8 +40,8 @@ use std::convert::Infallible;
 use std::marker::PhantomData;
 
 use bytes::Bytes;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use skerry_model::{CollectionId, DocumentKey, Epoch, Nonce, PluginDigest, ShardId};
 use skerry_store::{KeyRange, value};
 
@@ -258,11 +258,19 @@ fn encode_compact(value: &impl Serialize) -> Result<Bytes, postcard::SerializerE
 }
 
 fn decode_compact<V: DeserializeOwned>(stored: &[u8]) -> Result<V, String> {
-    let encoded = value::strip_format(COMPACT_FORMAT, stored).map_err(|error| error.to_string())?;
-    match postcard::take_from_bytes(encoded).map_err(|error| format!("it cannot be decoded: {error:?}"))? {
+    match take_compact(strip_compact_format(stored)?)? {
         (value, []) => Ok(value),
         (_, rest) => Err(value::Error::Trailing { bytes: rest.len() }.to_string()),
     }
+}
+
+fn strip_compact_format(stored: &[u8]) -> Result<&[u8], String> {
+    value::strip_format(COMPACT_FORMAT, stored).map_err(|error| error.to_string())
+}
+
+/// Also returns the bytes behind the value.
+fn take_compact<'r, V: Deserialize<'r>>(encoded: &'r [u8]) -> Result<(V, &'r [u8]), String> {
+    postcard::take_from_bytes(encoded).map_err(|error| format!("it cannot be decoded: {error:?}"))
 }
 
 /// Replaces the collection in a key that begins with one.
@@ -410,7 +418,7 @@ impl KeyPart for SlotPage {
 }
 
 #[cfg(test)]
-mod testing {
+pub(crate) mod testing {
     use skerry_model::document::View;
     use skerry_model::engine::Version;
     use skerry_model::{Incarnation, Ordinal, Scn, VersionId};

@@ -3,15 +3,19 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use skerry_model::document::View;
 use skerry_model::problem::{Problem, ProblemKind};
-use skerry_model::{CollectionId, CollectionName, DocumentKey};
-use skerry_query::{Execution, Found, Index, IndexList, IndexState, IndexStatus, Query, Scanned, Source};
+use skerry_model::{CollectionId, CollectionName, DocumentKey, Origin};
+use skerry_query::{
+    Candidate, Candidates, Execution, Found, Index, IndexList, IndexState, IndexStatus, Query, RowDecoder, Scanned,
+    Source, StoredDocument,
+};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore, Row};
 
 use super::known::ClusterView;
 use super::shown::Shown;
 use super::{Answer, Error, Reader, RequestError};
-use crate::keys::document::{self, Presence};
+use crate::keys::document::{self, Presence, ShownContent, ShownRow};
 use crate::keys::index::{self, IndexPhase, StoredIndex};
 use crate::limits;
 
@@ -32,6 +36,7 @@ struct CollectionSnapshot {
     known: Arc<ClusterView>,
     id: CollectionId,
     indexes: Vec<StoredIndex>,
+    decoder: Arc<DocumentDecoder>,
 }
 
 impl Reader {
@@ -90,7 +95,8 @@ impl Reader {
         let stored = rows.get(&index::ROWS.key(id))?;
         let mut indexes = stored.map(|row| index::ROWS.decode(&row)).transpose()?.unwrap_or_default();
         indexes.sort_by(|one, other| one.definition.name.cmp(&other.definition.name));
-        Ok(CollectionSnapshot { rows, known, id, indexes })
+        let decoder = Arc::new(DocumentDecoder(known.replica.clone()));
+        Ok(CollectionSnapshot { rows, known, id, indexes, decoder })
     }
 }
 
@@ -113,6 +119,14 @@ impl CollectionSnapshot {
         Ok(self.rows.scan(&with_prefix(prefix, range), limit, direction)?)
     }
 
+    fn stored(&self, prefix: &[u8], (key, row): Row) -> Result<Option<StoredDocument>, Error> {
+        let content = ShownRow::decode(&row)?.map(|shown| shown.content);
+        let Some(ShownContent { view: Some(view), conflicts, .. }) = content else { return Ok(None) };
+        let view = View::from_canonical(row.slice_ref(view));
+        let key = document::key_behind(prefix, key)?;
+        Ok(Some(StoredDocument { key, view, conflicts, row, decoder: self.decoder.clone() }))
+    }
+
     fn count_overflow(&self, index: &StoredIndex) -> Result<u64, Error> {
         let (mut left, mut count) = (with_prefix(&index.prefix(self.id), &Index::overflow_range()), 0);
         loop {
@@ -122,12 +136,24 @@ impl CollectionSnapshot {
             left = left.behind(last, Direction::Forward);
         }
     }
+}
 
+/// Makes the ETags of the edge with this name.
+#[derive(Debug)]
+struct DocumentDecoder(Origin);
+
+impl DocumentDecoder {
     fn found(&self, key: DocumentKey, row: &Bytes) -> Result<Option<Found>, Error> {
         Ok(Shown::decode(row)?.and_then(|shown| {
-            let etag = shown.etag(&self.known)?;
+            let etag = shown.etag_at(&self.0)?;
             Some(Found { key, etag, conflicts: shown.conflicts.0, state: shown.state, view: shown.view? })
         }))
+    }
+}
+
+impl RowDecoder for DocumentDecoder {
+    fn decode(&self, key: DocumentKey, row: &Bytes) -> Result<Found, Problem> {
+        Ok(self.found(key, row)?.expect("only a row with a view becomes a candidate"))
     }
 }
 
@@ -146,18 +172,24 @@ impl Source for CollectionSnapshot {
 
     fn document(&mut self, _: usize, key: &DocumentKey) -> Result<Option<Found>, Problem> {
         let row = self.rows.get(&document::ROWS.key(((self.id, Presence::Visible), key.clone())));
-        Ok(row.map_err(Error::from)?.map_or(Ok(None), |row| self.found(key.clone(), &row))?)
+        Ok(row.map_err(Error::from)?.map_or(Ok(None), |row| self.decoder.found(key.clone(), &row))?)
     }
 
-    fn scan(&mut self, _: usize, range: &skerry_query::KeyRange, limit: usize) -> Result<Scanned, Problem> {
+    fn scan(&mut self, shard: usize, range: &skerry_query::KeyRange, limit: usize) -> Result<Scanned, Problem> {
+        self.candidates(shard, range, limit)?.decode()
+    }
+
+    fn candidates(&mut self, _: usize, range: &skerry_query::KeyRange, limit: usize) -> Result<Candidates, Problem> {
         let limit = Limit { rows: limit, bytes: limits::QUERY_SCAN_BYTES };
-        let rows = self.rows_in(&document::ROWS.prefix(&(self.id, Presence::Visible)), range, limit)?;
+        let prefix = document::ROWS.prefix(&(self.id, Presence::Visible));
+        let rows = self.rows_in(&prefix, range, limit)?;
+        let last = rows.last().filter(|_| limit.is_reached_by(&rows));
+        let last = last.map(|(key, _)| document::decode_key(key)).transpose().map_err(Error::from)?;
         let mut documents = Vec::with_capacity(rows.len());
-        for (key, row) in &rows {
-            documents.extend(self.found(document::decode_key(key).map_err(Error::from)?.key, row)?);
+        for row in rows {
+            documents.extend(self.stored(&prefix, row)?.map(Candidate::Stored));
         }
-        let last = documents.last().filter(|_| limit.is_reached_by(&rows)).map(|last| last.key.clone());
-        Ok(Scanned { documents, last })
+        Ok(Candidates { documents, last: last.map(|last| last.key) })
     }
 }
 

@@ -11,13 +11,15 @@ use skerry_model::{Origin, PluginDigest, VersionId};
 
 use super::Error;
 use super::known::{ClusterView, policy_text};
-use crate::keys::document::Presence;
+use crate::keys::document::{Presence, ShownRow};
 use crate::keys::head::Head;
 use crate::keys::provisional::Provisional;
 use crate::keys::{self, DocumentId};
 use crate::limits::TAG_SEEN_BYTES_MAX;
 
-#[derive(Debug, Clone)]
+const TAG_HASH_BYTES: usize = 16;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Shown {
     /// `None` if the document is deleted.
     pub(crate) view: Option<View>,
@@ -33,7 +35,7 @@ pub(crate) struct Shown {
 
 impl From<Head> for Shown {
     fn from(head: Head) -> Self {
-        let identity = head.seen.map_or_else(|| head.version.to_string().into_bytes(), |seen| seen.0.to_vec());
+        let identity = identity(head.seen.as_ref().map(|seen| &seen.0[..]), Some(head.version));
         Self {
             view: head.view,
             plugin: head.plugin,
@@ -63,11 +65,15 @@ impl From<Provisional> for Shown {
 impl Shown {
     /// The document in a row of `keys/document.rs`.
     pub(crate) fn decode(row: &Bytes) -> Result<Option<Self>, keys::Error> {
-        let mut row = keys::document::ROWS.decode(row)?;
-        match row.provisional {
-            Some(provisional) => Ok(Some(provisional.into())),
-            None => Ok(row.take_head()?.map(Self::from)),
-        }
+        Ok(ShownRow::decode(row)?.map(|ShownRow { state, published, content, seen }| Self {
+            view: content.view.map(|view| View::from_canonical(Bytes::copy_from_slice(view))),
+            plugin: content.plugin,
+            conflicts: content.conflicts,
+            fallback: content.fallback.map(str::to_owned),
+            identity: identity(seen, published),
+            published,
+            state,
+        }))
     }
 
     /// Reads a document with `get`, also a deleted one.
@@ -95,7 +101,11 @@ impl Shown {
     /// The document's ETag; `None` if there is no document. At one edge, equal content has equal ETags. No core node
     /// and no other edge creates the same one.
     pub(crate) fn etag(&self, known: &ClusterView) -> Option<ETag> {
-        Some(tag(&known.replica, &self.identity, self.view.as_ref()?))
+        self.etag_at(&known.replica)
+    }
+
+    pub(super) fn etag_at(&self, replica: &Origin) -> Option<ETag> {
+        Some(tag(replica, &self.identity, self.view.as_ref()?))
     }
 
     /// The same, also for a deleted document with an open question.
@@ -123,6 +133,12 @@ impl Shown {
     }
 }
 
+/// See [`Shown::identity`].
+fn identity(seen: Option<&[u8]>, published: Option<VersionId>) -> Vec<u8> {
+    let of_strict = || published.map(|version| version.to_string().into_bytes());
+    seen.map(<[u8]>::to_vec).or_else(of_strict).unwrap_or_default()
+}
+
 /// The ETag of a view. It also contains the merge document's version if that is short, so that a write can name the
 /// ETag as its base.
 pub(super) fn tag(replica: &Origin, identity: &[u8], view: &View) -> ETag {
@@ -130,11 +146,19 @@ pub(super) fn tag(replica: &Origin, identity: &[u8], view: &View) -> ETag {
     hash_field(&mut hasher, identity);
     hash_field(&mut hasher, view.bytes());
     let seen = if identity.len() <= TAG_SEEN_BYTES_MAX { identity } else { &[] };
-    // Faster than `hex::encode`, which pushes each digit as a character.
-    let mut digits = vec![0; 2 * seen.len()];
-    hex::encode_to_slice(seen, &mut digits).expect("there are two digits for each byte");
-    let seen = str::from_utf8(&digits).expect("digits are ASCII");
-    ETag(["edge", replica.as_str(), &hasher.finalize().to_hex()[..32], seen].join("."))
+    let hash = hasher.finalize();
+    let hash = &hash.as_bytes()[..TAG_HASH_BYTES];
+    let mut tag = Vec::with_capacity("edge...".len() + replica.as_str().len() + 2 * (hash.len() + seen.len()));
+    tag.extend_from_slice(b"edge.");
+    tag.extend_from_slice(replica.as_str().as_bytes());
+    for part in [hash, seen] {
+        tag.push(b'.');
+        let start = tag.len();
+        tag.resize(start + 2 * part.len(), 0);
+        // Faster than `hex::encode`, which pushes each digit as a character.
+        hex::encode_to_slice(part, &mut tag[start..]).expect("there are two digits for each byte");
+    }
+    ETag(String::from_utf8(tag).expect("names and digits are ASCII"))
 }
 
 /// The merge document's version that an ETag of this edge contains.
@@ -143,4 +167,46 @@ pub(super) fn seen_in(tag: &ETag, replica: &Origin) -> Option<Version> {
     let (_hash, seen) = ours.split_once('.')?;
     let seen = hex::decode(seen).ok().filter(|seen| !seen.is_empty())?;
     Some(Version(seen.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keys::document::{DocumentRow, HistoryPlace, ROWS};
+    use crate::keys::testing::{head, provisional};
+
+    fn view(json: &'static str) -> View {
+        View::from_canonical(json.into())
+    }
+
+    #[test]
+    fn the_start_of_a_row_shows_what_was_stored() {
+        let plugin = Some(PluginDigest::of(b"plugin"));
+        let fallback = Some("it has trapped".to_owned());
+        let merged = Head { view: Some(view(r#"{"a":2}"#)), plugin, conflicts: ConflictCount(300), ..head() };
+        let strict = Head { seen: None, fallback: fallback.clone(), ..merged.clone() };
+        let changed = Provisional { conflicts: ConflictCount(7), fallback, ..provisional() };
+        let deleted = Provisional { view: None, base: None, plugin, ..provisional() };
+        for provisional in [None, Some(changed), Some(deleted)] {
+            for head in [None, Some(merged.clone()), Some(strict.clone())] {
+                let row = ROWS.encode(&DocumentRow::new(provisional.clone(), head.clone(), HistoryPlace::OwnRows));
+                let expected = provisional.clone().map(Shown::from).or(head.map(Shown::from));
+                assert_eq!(Shown::decode(&row), Ok(expected));
+                assert!(Shown::decode(&row.slice(..2)).is_err());
+            }
+        }
+    }
+
+    /// Applications keep ETags across an upgrade.
+    #[test]
+    fn a_tag_has_the_name_the_hash_and_a_short_version() {
+        let replica = "shop".parse().unwrap();
+        for (identity, seen) in [(vec![1, 0xab], "01ab"), (vec![1; TAG_SEEN_BYTES_MAX + 1], "")] {
+            let mut hasher = blake3::Hasher::new();
+            hash_field(&mut hasher, &identity);
+            hash_field(&mut hasher, b"{}");
+            let hash = hasher.finalize().to_hex();
+            assert_eq!(tag(&replica, &identity, &view("{}")).0, format!("edge.shop.{hash:.32}.{seen}"));
+        }
+    }
 }

@@ -13,12 +13,12 @@ use crate::json::Json;
 use crate::limits::{BATCH_ROWS_MAX, ENTRIES_PER_DOCUMENT, READ_AHEAD_ROWS, ROW_WORK};
 use crate::plan::Plan;
 use crate::query::Compiled;
-use crate::{Found, Index, KeyRange, Source, order};
+use crate::{Candidate, Index, KeyRange, Source, order};
 
 #[derive(Debug)]
 pub(super) enum Row {
     Entry { shard: usize, entry: Vec<u8> },
-    Document(Found),
+    Document(Candidate),
 }
 
 #[derive(Debug)]
@@ -144,8 +144,8 @@ impl Merge {
             }
             Some(Row::Entry { entry, .. }) if Index::is_overflow(entry) => self.has_extra_rows = true,
             Some(Row::Entry { entry, .. }) => self.write_sort_values(query, entry, self.plan.ordered, &mut floor),
-            Some(Row::Document(found)) if self.plan.ordered > 0 => {
-                floor = order::position(&query.order, &found.key, Json(found.view.bytes()));
+            Some(Row::Document(candidate)) if self.plan.ordered > 0 => {
+                order::write_position(&mut floor, &query.order, candidate.key(), Json(candidate.view().bytes()));
             }
             None | Some(Row::Document(_)) => {}
         }
@@ -194,7 +194,7 @@ impl Merge {
             stream.rows.extend(entries.into_iter().map(|entry| Row::Entry { shard, entry }));
             last
         } else {
-            let scanned = source.scan(shard, &range, limit)?;
+            let scanned = source.candidates(shard, &range, limit)?;
             stream.rows.extend(scanned.documents.into_iter().map(Row::Document));
             scanned.last.map(|key| String::from(key).into_bytes())
         };

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use siphasher::sip128::SipHasher24;
 use skerry_model::DocumentKey;
-use skerry_model::policy::ConflictCount;
 use skerry_model::problem::{Problem, ProblemKind};
 
 use super::merge::{Merge, Row};
@@ -16,7 +15,7 @@ use crate::limits::{
     ENTRIES_PER_DOCUMENT, EXAMINED_BYTES_MAX, EXAMINED_ROWS_MAX, MATCH_WORK_MAX, ROW_WORK, STEP_WORK, TURN_ROWS,
 };
 use crate::path::Path;
-use crate::{Found, Index, Source, order};
+use crate::{Candidate, Index, Source, order};
 
 /// The progress of one plan.
 #[derive(Debug)]
@@ -107,15 +106,17 @@ impl Execution {
                 run.covered += 1;
                 *work += ROW_WORK / ENTRIES_PER_DOCUMENT;
             } else {
-                let found = self.document(run, row, source)?;
-                let bytes = found.as_ref().map_or(0, |found| found.view.bytes().len());
-                (run.rows, run.bytes, *work) = (run.rows + 1, run.bytes + bytes, *work + ROW_WORK + bytes);
-                if let Some(found) = found {
+                let candidate = self.document(run, row, source)?;
+                let bytes = candidate.as_ref().map_or(0, |candidate| candidate.view().bytes().len());
+                run.rows += 1;
+                run.bytes += bytes;
+                *work += ROW_WORK + bytes;
+                if let Some(candidate) = candidate {
                     if spent + 1 == turn_end {
-                        self.sample(&found);
+                        self.sample(&candidate);
                     }
-                    if self.query.0.matches(&mut run.matcher, &found.key, &found.view) == Some(true) {
-                        self.add(run.groups.as_mut(), found)?;
+                    if self.query.0.matches(&mut run.matcher, candidate.key(), candidate.view()) == Some(true) {
+                        self.add(run.groups.as_mut(), candidate)?;
                     }
                 }
             }
@@ -141,7 +142,9 @@ impl Execution {
         };
         if !(query.filter.is_empty() && query.prefix.is_empty() && self.replaced.is_empty()) {
             let key = key_of(entry)?;
-            if !self.wants(&key) || run.matcher.matches_entry(&query.filter, &key, &value_at) != Some(true) {
+            if !self.wants(key.as_str())
+                || run.matcher.matches_entry(&query.filter, key.as_str(), &value_at) != Some(true)
+            {
                 return Ok(true);
             }
         }
@@ -149,10 +152,10 @@ impl Execution {
     }
 
     /// The document of a row, unless the row shows that the answer does not need it.
-    fn document(&self, run: &mut Run, row: Row, source: &mut dyn Source) -> Result<Option<Found>, Problem> {
+    fn document(&self, run: &mut Run, row: Row, source: &mut dyn Source) -> Result<Option<Candidate>, Problem> {
         let query = &self.query.0;
         let (shard, entry) = match row {
-            Row::Document(found) => return Ok(Some(found).filter(|found| self.wants(&found.key))),
+            Row::Document(candidate) => return Ok(self.wants(candidate.key()).then_some(candidate)),
             Row::Entry { shard, entry } => (shard, entry),
         };
         if let (Matches::Page(page), Some(position)) = (&self.matches, run.merge.position(query, &entry))
@@ -161,34 +164,30 @@ impl Execution {
             return Ok(None);
         }
         let key = key_of(&entry)?;
-        if self.wants(&key) && (!run.merge.repeats || run.seen.insert(hash(&key))) {
-            source.document(shard, &key)
+        if self.wants(key.as_str()) && (!run.merge.repeats || run.seen.insert(hash(key.as_str()))) {
+            Ok(source.document(shard, &key)?.map(Candidate::Decoded))
         } else {
             Ok(None)
         }
     }
 
-    fn wants(&self, key: &DocumentKey) -> bool {
-        key.as_str().starts_with(&self.query.0.prefix)
-            && (self.replaced.is_empty() || !self.replaced.contains(&hash(key)))
+    fn wants(&self, key: &str) -> bool {
+        key.starts_with(&self.query.0.prefix) && (self.replaced.is_empty() || !self.replaced.contains(&hash(key)))
     }
 
-    /// Adds a matching document to the groups of a plan, or else to the common result. A source says in the number of conflicts
-    /// whether they wait.
-    pub(super) fn add(&mut self, of_plan: Option<&mut GroupTable>, mut found: Found) -> Result<(), Problem> {
-        let conflicts = ConflictCount(found.conflicts);
-        if self.query.0.waiting.is_some_and(|wanted| wanted != conflicts.waits()) {
+    /// Adds a matching document to the groups of a plan, or else to the common result.
+    pub(super) fn add(&mut self, of_plan: Option<&mut GroupTable>, candidate: Candidate) -> Result<(), Problem> {
+        if self.query.0.waiting.is_some_and(|wanted| wanted != candidate.conflicts().waits()) {
             return Ok(());
         }
-        found.conflicts = conflicts.open();
+        let key = candidate.key();
+        let view = candidate.view();
         match (of_plan, &mut self.matches) {
             // A document counts in the last branch that has it.
-            (Some(_), _) if self.later_branches.iter().any(|branch| branch.admits(&found.key, &found.view)) => {}
-            (Some(groups), _) | (None, Matches::Groups(groups, _)) => {
-                groups.add_document(&found.key, Json(found.view.bytes()))?
-            }
-            (None, Matches::Page(page)) => page.add(&self.whole.0, found),
-            (None, Matches::DistinctCount(keys)) => _ = keys.insert(hash(&found.key)),
+            (Some(_), _) if self.later_branches.iter().any(|branch| branch.0.admits(key, view)) => {}
+            (Some(groups), _) | (None, Matches::Groups(groups, _)) => groups.add_document(key, Json(view.bytes()))?,
+            (None, Matches::Page(page)) => page.add(&self.whole.0, candidate)?,
+            (None, Matches::DistinctCount(keys)) => _ = keys.insert(hash(key)),
         }
         Ok(())
     }
@@ -201,6 +200,6 @@ fn key_of(entry: &[u8]) -> Result<DocumentKey, Problem> {
 }
 
 /// Takes less memory than the key.
-pub(super) fn hash(key: &DocumentKey) -> u128 {
-    SipHasher24::new().hash(key.as_str().as_bytes()).as_u128()
+pub(super) fn hash(key: &str) -> u128 {
+    SipHasher24::new().hash(key.as_bytes()).as_u128()
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
-use skerry_model::DocumentKey;
 use skerry_model::limits::INTEGER_MAX;
 use skerry_model::problem::{Problem, ProblemKind};
 
@@ -56,11 +55,12 @@ impl GroupTable {
         }
     }
 
-    pub(crate) fn add_document(&mut self, key: &DocumentKey, root: Json<'_>) -> Result<(), Problem> {
+    pub(crate) fn add_document(&mut self, key: &str, root: Json<'_>) -> Result<(), Problem> {
         let read =
             |path: &Path, from: Json<'_>, out: &mut Vec<u8>| order::push(out, Json(&path.value(key, from)), false);
         self.fill(false, |path, out| read(path, root, out))?;
-        let Some(list) = self.aggregation.list.clone() else { return self.add_row() };
+        let aggregation = Arc::clone(&self.aggregation);
+        let Some(list) = &aggregation.list else { return self.add_row() };
         let mut result = Ok(());
         list.any(key, root, &mut |value| {
             let value = value.unwrap_or(Json::NULL);

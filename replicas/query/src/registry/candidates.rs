@@ -3,8 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use skerry_model::DocumentKey;
-
 use super::LiveId;
 use crate::constraint::{Constraints, Equality};
 use crate::json::Json;
@@ -71,7 +69,7 @@ impl Candidates {
         self.unconstrained.remove(&id);
     }
 
-    pub(super) fn of(&self, key: &DocumentKey, root: Json<'_>) -> BTreeSet<LiveId> {
+    pub(super) fn of(&self, key: &str, root: Json<'_>) -> BTreeSet<LiveId> {
         let mut ids = self.unconstrained.clone();
         for (path, by_value) in &self.by_value {
             let mut seen = BTreeSet::new();

@@ -1,11 +1,23 @@
 //! The rows that queries examine, the limits, and the live queries that a change wakes.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
 use serde_json::{Value, json};
-use skerry_model::problem::ProblemKind;
+use skerry_model::DocumentKey;
+use skerry_model::document::View;
+use skerry_model::policy::ConflictCount;
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::request::{ETag, VersionState};
 
 use super::{collection, key, page, query, view};
 use crate::limits::EXAMINED_ROWS_MAX;
-use crate::{Find, Registry};
+use crate::testing::MemoryCollection;
+use crate::{
+    Candidate, Candidates, Execution, Find, Found, GroupedFind, KeyRange, Query, Registry, RowDecoder, Scanned, Source,
+    StoredDocument,
+};
 
 fn orders(count: usize) -> impl Iterator<Item = Value> {
     (0..count).map(|n| json!({"shop": n % 2, "total": n, "name": format!("n{n}"), "lines": [{"sku": n / 2}]}))
@@ -123,4 +135,62 @@ fn a_change_is_not_matched_against_live_queries_for_other_values() {
     }
     assert!(ids.into_iter().all(|id| registry.remove(id).is_some()));
     assert!(registry.is_empty() && !registry.watches(&name));
+}
+
+/// Gives the documents of a collection in their stored form, in which the row is the view.
+struct StoredRows(MemoryCollection, Arc<CountingDecoder>);
+
+#[derive(Debug, Default)]
+struct CountingDecoder(AtomicUsize);
+
+impl RowDecoder for CountingDecoder {
+    fn decode(&self, key: DocumentKey, row: &Bytes) -> Result<Found, Problem> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        let view = View::from_canonical(row.clone());
+        Ok(Found { key, etag: ETag(String::new()), conflicts: 0, state: VersionState::Committed, view })
+    }
+}
+
+impl Source for StoredRows {
+    fn entries(&mut self, _: usize, _: usize, _: &KeyRange, _: usize) -> Result<Vec<Vec<u8>>, Problem> {
+        panic!("there is no index")
+    }
+
+    fn document(&mut self, _: usize, key: &DocumentKey) -> Result<Option<Found>, Problem> {
+        panic!("a scan has read {key} again")
+    }
+
+    fn scan(&mut self, _: usize, _: &KeyRange, _: usize) -> Result<Scanned, Problem> {
+        panic!("a scan has asked for decoded documents")
+    }
+
+    fn candidates(&mut self, shard: usize, range: &KeyRange, limit: usize) -> Result<Candidates, Problem> {
+        let Scanned { documents, last } = self.0.scan(shard, range, limit)?;
+        let stored = |Found { key, view, .. }| StoredDocument {
+            key: key.as_str().into(),
+            row: view.bytes().clone(),
+            view,
+            conflicts: ConflictCount::default(),
+            decoder: self.1.clone(),
+        };
+        Ok(Candidates { documents: documents.into_iter().map(stored).map(Candidate::Stored).collect(), last })
+    }
+}
+
+#[test]
+fn a_scan_decodes_only_the_documents_that_enter_its_page() {
+    #[track_caller]
+    fn check(request: Value, decoded: usize) {
+        let request = GroupedFind::parse(request.to_string().as_bytes()).unwrap();
+        let query = Query::grouped(&"orders".parse().unwrap(), &request).unwrap();
+        let mut rows = StoredRows(collection(&[], orders(1_000)), Arc::default());
+        let mut execution = Execution::on_snapshot(&query, &[], 2);
+        while !execution.step(&mut rows).unwrap() {}
+        assert_eq!(rows.1.0.load(Ordering::Relaxed), decoded);
+        assert_eq!(execution.finish(true, None), rows.0.run(&query).unwrap().0);
+    }
+    check(json!({"where": {"name": "n700"}}), 1);
+    check(json!({"where": {"shop": 1}, "limit": 5}), 6);
+    check(json!({"where": {"shop": 1}, "count": true}), 0);
+    check(json!({"group": {"by": ["shop"], "values": {"total": {"$sum": "total"}}}}), 0);
 }

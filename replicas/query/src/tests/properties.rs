@@ -83,7 +83,7 @@ proptest! {
             let query = query(&find).unwrap();
             let present = documents.iter().filter_map(|(key, view)| Some((key, view.as_ref()?)));
             let mut expected: Vec<_> = present.filter(|(key, view)| query.matches(key, view)).collect();
-            expected.sort_by_cached_key(|(key, view)| query.0.position(key, view));
+            expected.sort_by_cached_key(|(key, view)| query.0.position(key.as_str(), view));
             let pages = indexed.pages(&find).unwrap();
             let found = pages.iter().flat_map(|page| &page.documents).map(|found| (&found.key, &found.view));
             prop_assert_eq!(&found.collect::<Vec<_>>(), &expected);

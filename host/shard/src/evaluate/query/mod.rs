@@ -18,7 +18,7 @@ mod tests;
 use skerry_model::DocumentKey;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_query::limits::{EXAMINED_BYTES_MAX, EXAMINED_ROWS_MAX};
-use skerry_query::{Answer, Execution, Found, Query, Scanned, Source};
+use skerry_query::{Answer, Candidates, Execution, Found, Query, Scanned, Source};
 use skerry_store::KeyRange;
 
 pub use self::moment::ShardMoment;
@@ -197,6 +197,15 @@ impl Source for Shards {
     }
 
     fn scan(&mut self, shard: usize, range: &skerry_query::KeyRange, limit: usize) -> Result<Scanned, Problem> {
+        self.candidates(shard, range, limit)?.decode()
+    }
+
+    fn candidates(
+        &mut self,
+        shard: usize,
+        range: &skerry_query::KeyRange,
+        limit: usize,
+    ) -> Result<Candidates, Problem> {
         self.moments[shard].scan(range, limit).map_err(unreadable)
     }
 

@@ -3,20 +3,23 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use skerry_model::document::View;
 use skerry_model::policy::ConflictCount;
+use skerry_model::problem::Problem;
 use skerry_model::request::{ETag, VersionState};
 use skerry_model::{CollectionId, DocumentKey, PluginDigest, Scn, Timeline, VersionId};
-use skerry_query::{Found, Query, Scanned};
+use skerry_query::{Candidate, Candidates, Found, Query, RowDecoder, StoredDocument};
 use skerry_store::{Direction, KeyRange, Limit, OrderedStore};
 
 use crate::evaluate::etag;
 use crate::shard::catalog::indexes::IndexId;
 use crate::shard::intents::{Access, Intents};
+use crate::shard::keys::head::{self, Head};
 use crate::shard::keys::index::{self, IndexStates};
-use crate::shard::keys::{feed, head, horizon};
+use crate::shard::keys::{feed, horizon, version};
 use crate::shard::limits::{FEED_STEP, QUERY_STEP_BYTES};
-use crate::shard::read::{self, Deleted, Error, StoredHead};
+use crate::shard::read::{self, Deleted, Error, HeadRow, StoredHead};
 
 pub struct ShardMoment {
     rows: Arc<dyn OrderedStore>,
@@ -25,7 +28,7 @@ pub struct ShardMoment {
     scn: Scn,
     /// Documents with intents, each with the SCN before its intent. They can still get a version below `scn`, which must
     /// stay invisible.
-    undecided: BTreeMap<DocumentKey, Scn>,
+    undecided: BTreeMap<String, Scn>,
     /// The lowest of all these SCNs.
     resolved: Scn,
     /// Changed documents that have not been read yet, with their version at the moment if the feed names it.
@@ -38,6 +41,7 @@ pub struct ShardMoment {
     aggregates: bool,
     /// The index entries from [`Self::freeze`].
     frozen: Option<Box<dyn OrderedStore>>,
+    decoder: Arc<HeadDecoder>,
 }
 
 /// Some documents that have changed since the moment, as they were at the moment.
@@ -67,10 +71,9 @@ impl ShardMoment {
                 standing.documents.iter().filter(|((of, _), access)| *of == collection && *access == Access::Write);
             undecided.extend(written.map(|((_, key), _)| (key.clone(), Scn::from_bits(id.scn.bits() - 1))));
         }
-        let (resolved, changed) = (
-            undecided.values().copied().fold(scn, Scn::min),
-            undecided.keys().map(|key| (key.clone(), None)).collect(),
-        );
+        let resolved = undecided.values().copied().fold(scn, Scn::min);
+        let changed = undecided.keys().map(|key| (key.clone(), None)).collect();
+        let undecided = undecided.into_iter().map(|(key, before)| (key.into(), before)).collect();
         let feed = Some(feed::after(VersionId::last_of(scn)));
         Self {
             rows,
@@ -84,6 +87,7 @@ impl ShardMoment {
             restricted: None,
             aggregates: false,
             frozen: None,
+            decoder: Arc::new(HeadDecoder(timeline)),
         }
     }
 
@@ -121,27 +125,43 @@ impl ShardMoment {
     /// A document, unless [`Self::next_changes`] is still to return it.
     pub(super) fn document(&self, key: &DocumentKey) -> Result<Option<Found>, Error> {
         match read::stored_head(&*self.rows, self.collection, key)? {
-            Some(stored) if self.is_unchanged(&stored) => self.newest(stored),
+            Some(stored) if self.is_unchanged(key.as_str(), &stored.head) => self.newest(stored),
             _ if self.frozen.is_some() => self.past(key.clone(), None),
             _ => Ok(None),
         }
     }
 
-    pub(super) fn scan(&self, range: &skerry_query::KeyRange, limit: usize) -> Result<Scanned, Error> {
+    pub(super) fn scan(&self, range: &skerry_query::KeyRange, limit: usize) -> Result<Candidates, Error> {
         let heads = head::between(self.collection, &range.start, &range.end);
         let deleted = Deleted::After(VersionId::last_of(self.resolved));
-        let (mut documents, mut bytes) = (Vec::new(), 0);
-        for (count, stored) in
-            (1..).zip(read::documents_towards(&*self.rows, &heads, deleted, limit, direction(range))?)
-        {
-            let key = stored.key.clone();
-            let found = if self.is_unchanged(&stored) { self.newest(stored)? } else { self.past(stored.key, None)? };
-            documents.extend(found.inspect(|found| bytes += found.view.bytes().len()));
+        let rows = read::head_rows(&*self.rows, &heads, deleted, limit, direction(range))?;
+        let mut documents = Vec::with_capacity(rows.len());
+        let mut bytes = 0;
+        for (count, row) in (1..).zip(rows) {
+            documents.extend(self.candidate(&row)?.inspect(|candidate| bytes += candidate.view().bytes().len()));
             if count == limit || bytes >= QUERY_STEP_BYTES {
-                return Ok(Scanned { documents, last: Some(key) });
+                return Ok(Candidates { documents, last: Some(head::decode_key(&row.key)?.1) });
             }
         }
-        Ok(Scanned { documents, last: None })
+        Ok(Candidates { documents, last: None })
+    }
+
+    /// A small document stays in its row, unless it has changed or has conflicts.
+    fn candidate(&self, row: &HeadRow) -> Result<Option<Candidate>, Error> {
+        let key = head::document_key(&row.key)?;
+        if !self.is_unchanged(&key, &row.head) {
+            return Ok(self.past(row.to_stored()?.key, None)?.map(Candidate::Decoded));
+        }
+        Ok(match row.whole_view().filter(|_| row.head.live && row.head.conflicts == 0) {
+            Some(view) => Some(Candidate::Stored(StoredDocument {
+                key,
+                view,
+                conflicts: ConflictCount::default(),
+                row: row.value.clone(),
+                decoder: self.decoder.clone(),
+            })),
+            None => self.newest(row.to_stored()?)?.map(Candidate::Decoded),
+        })
     }
 
     /// All calls together return each changed document once, if its key has the prefix.
@@ -170,7 +190,7 @@ impl ShardMoment {
         for (_, row) in &entries {
             let feed::Entry { collection, key, previous, .. } = feed::decode(row)?;
             match previous {
-                _ if collection != self.collection || self.undecided.contains_key(&key) => {}
+                _ if collection != self.collection || self.undecided.contains_key(key.as_str()) => {}
                 None => changes.documents.push((key, None)),
                 Some(version) if version.scn <= self.scn => self.changed.push_back((key, previous)),
                 Some(_) => {}
@@ -180,8 +200,8 @@ impl ShardMoment {
         Ok(())
     }
 
-    fn is_unchanged(&self, stored: &StoredHead) -> bool {
-        stored.head.version.scn <= self.scn && !self.undecided.contains_key(&stored.key)
+    fn is_unchanged(&self, key: &str, head: &Head) -> bool {
+        head.version.scn <= self.scn && !self.undecided.contains_key(key)
     }
 
     fn newest(&self, stored: StoredHead) -> Result<Option<Found>, Error> {
@@ -206,7 +226,7 @@ impl ShardMoment {
                 return Ok(None);
             }
         }
-        let at = VersionId::last_of(self.undecided.get(&key).copied().unwrap_or(self.scn));
+        let at = VersionId::last_of(self.undecided.get(key.as_str()).copied().unwrap_or(self.scn));
         let past = match replaced {
             Some(id) => Some(read::version_in_row(&*self.rows, (self.collection, &key, id))?),
             None => read::version_at(&*self.rows, self.collection, &key, at)?,
@@ -225,6 +245,24 @@ impl ShardMoment {
     ) -> Found {
         let etag = if self.aggregates { ETag(String::new()) } else { etag(self.timeline, id, plugin) };
         Found { key, etag, conflicts, state: VersionState::Committed, view }
+    }
+}
+
+/// Decodes the head rows that [`ShardMoment::candidate`] leaves as they are, and makes the ETags of this timeline.
+#[derive(Debug)]
+struct HeadDecoder(Timeline);
+
+impl RowDecoder for HeadDecoder {
+    fn decode(&self, key: DocumentKey, row: &Bytes) -> Result<Found, Problem> {
+        let (head, inline) = head::split(row).expect("the scan has decoded this head");
+        let (view, plugin) = version::whole_view(inline).expect("the scan has found this view");
+        Ok(Found {
+            key,
+            etag: etag(self.0, head.version, plugin),
+            conflicts: 0,
+            state: VersionState::Committed,
+            view: View::from_canonical(Bytes::copy_from_slice(view)),
+        })
     }
 }
 

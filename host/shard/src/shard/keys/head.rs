@@ -6,6 +6,7 @@
 //! its document is written.
 
 use bytes::Bytes;
+use bytestring::ByteString;
 use serde_tuple::{Deserialize_tuple, Serialize_tuple};
 use skerry_model::{CollectionId, DocumentKey, Epoch, VersionId};
 use skerry_store::KeyRange;
@@ -15,6 +16,8 @@ use super::{RowKind, Unreadable, compact};
 /// The first byte of a value that has the head's fields in postcard, and then the row of the version or nothing.
 const PACKED: u8 = 5;
 const PACKED_BYTES_MAX: usize = 80;
+/// The row kind and the collection.
+const PREFIX_BYTES: usize = 5;
 
 /// The newest version of a document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize_tuple, Deserialize_tuple)]
@@ -119,7 +122,7 @@ pub fn after(collection: CollectionId) -> KeyRange {
 }
 
 fn prefix(collection: CollectionId, key_prefix: &str) -> Bytes {
-    let mut bytes = Vec::with_capacity(5 + key_prefix.len());
+    let mut bytes = Vec::with_capacity(PREFIX_BYTES + key_prefix.len());
     bytes.push(RowKind::Head as u8);
     bytes.extend(collection.get().to_be_bytes());
     bytes.extend(key_prefix.as_bytes());
@@ -136,6 +139,12 @@ pub fn decode_key(key: &[u8]) -> Result<(CollectionId, DocumentKey), Unreadable>
     let collection = u32::from_be_bytes(super::take(&mut rest).ok_or_else(malformed)?);
     let text = std::str::from_utf8(rest).map_err(|_| malformed())?;
     Ok((CollectionId::new(collection), DocumentKey::new(text).map_err(|_| malformed())?))
+}
+
+/// The document's key within the key of its head, whose memory it shares.
+pub(crate) fn document_key(key: &Bytes) -> Result<ByteString, Unreadable> {
+    let text = key.get(PREFIX_BYTES..).and_then(|rest| key.slice_ref(rest).try_into().ok());
+    text.ok_or_else(|| super::malformed("head", key))
 }
 
 /// Encodes a head as the older formats do.
@@ -158,17 +167,22 @@ pub(crate) fn encode_with(head: &Head, inline: Option<&Bytes>) -> Bytes {
 /// # Errors
 /// [`Unreadable`].
 pub fn decode(value: &[u8]) -> Result<Head, Unreadable> {
-    Ok(decode_with(&Bytes::copy_from_slice(value))?.0)
+    Ok(split(value)?.0)
 }
 
 /// Decodes a head. Also returns the row of its version, if the value contains it.
 pub(crate) fn decode_with(value: &Bytes) -> Result<(Head, Option<Bytes>), Unreadable> {
-    let Some(packed) = value.strip_prefix(&[PACKED]) else { return Ok((super::decode("head", value)?, None)) };
+    let (head, inline) = split(value)?;
+    Ok((head, (!inline.is_empty()).then(|| value.slice_ref(inline))))
+}
+
+/// The head, and the row of its version or no bytes.
+pub(crate) fn split(value: &[u8]) -> Result<(Head, &[u8]), Unreadable> {
+    let Some(packed) = value.strip_prefix(&[PACKED]) else { return Ok((super::decode("head", value)?, &[])) };
     let unreadable = |error| Unreadable { key: "head".to_owned(), reason: format!("{error:?}") };
     let ((version, epoch, live, conflicts, stored, state, revision), rest) =
         postcard::take_from_bytes(packed).map_err(unreadable)?;
-    let inline = (!rest.is_empty()).then(|| value.slice_ref(rest));
-    Ok((Head { version, epoch, live, conflicts, stored, state, revision }, inline))
+    Ok((Head { version, epoch, live, conflicts, stored, state, revision }, rest))
 }
 
 #[cfg(test)]

@@ -177,28 +177,30 @@ pub fn decode(value: &[u8]) -> Result<Version, Unreadable> {
     super::decode("version", value)
 }
 
-/// Decodes only [`Version::body`] and [`Version::plugin`]. A whole view without a plugin is not copied.
+/// Decodes only [`Version::body`] and [`Version::plugin`]. A whole view is not copied.
 pub(crate) fn decode_body(value: &Bytes) -> Result<(StoredView, Option<PluginDigest>), Unreadable> {
-    match plain_view(value) {
-        Some(view) => Ok((StoredView::Whole(value.slice_ref(view)), None)),
+    match whole_view(value) {
+        Some((view, plugin)) => Ok((StoredView::Whole(value.slice_ref(view)), plugin)),
         None => decode(value).map(|version| (version.body, version.plugin)),
     }
 }
 
-/// Finds the first byte string of a row, if it is a whole view and no plugin follows it.
-fn plain_view(value: &[u8]) -> Option<&[u8]> {
-    let (mut rest, mut name) = (value.strip_prefix(&[super::FORMAT])?, None);
-    loop {
-        let header = Decoder::from(&mut rest).pull().ok()?;
-        match header {
+/// Finds the first byte string of a row, if it is a whole view, and the plugin behind it.
+pub(crate) fn whole_view(value: &[u8]) -> Option<(&[u8], Option<PluginDigest>)> {
+    let mut rest = value.strip_prefix(&[super::FORMAT])?;
+    let mut name = None;
+    let view = loop {
+        match Decoder::from(&mut rest).pull().ok()? {
             Header::Text(length) => name = Some(rest.split_off(..length?)?),
-            Header::Bytes(length) => {
-                let view = rest.split_off(..length?)?;
-                let is_plain = name? == b"Whole" && Decoder::from(rest).pull().ok()? == Header::Simple(simple::NULL);
-                return is_plain.then_some(view);
-            }
+            Header::Bytes(length) if name? == b"Whole" => break rest.split_off(..length?)?,
+            Header::Bytes(_) => return None,
             _ => name = None,
         }
+    };
+    match Decoder::from(&mut rest).pull().ok()? {
+        Header::Simple(simple::NULL) => Some((view, None)),
+        Header::Bytes(length) => Some((view, Some(PluginDigest::from_bytes(rest.get(..length?)?.try_into().ok()?)))),
+        _ => None,
     }
 }
 
@@ -230,7 +232,7 @@ mod tests {
                     ancestry: Default::default(),
                     claims: Default::default(),
                 });
-                assert_eq!(plain_view(&row).is_some(), body == whole && plugin.is_none());
+                assert_eq!(whole_view(&row).is_some(), body == whole);
                 assert_eq!(decode_body(&row).unwrap(), (body.clone(), plugin));
             }
         }

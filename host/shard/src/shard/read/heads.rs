@@ -26,6 +26,36 @@ pub struct StoredHead {
     pub(crate) inline: Option<Bytes>,
 }
 
+/// A [`StoredHead`] whose key is not decoded yet. It shares the memory of the store.
+pub(crate) struct HeadRow {
+    /// The key of the head, also if the row is a tombstone.
+    pub(crate) key: Bytes,
+    pub(crate) value: Bytes,
+    pub(crate) head: Head,
+    /// Where the row of the newest version begins in `value`. It can be empty.
+    inline_start: usize,
+}
+
+impl HeadRow {
+    fn decode((key, value): Row) -> Result<Self, Error> {
+        let (head, inline) = head::split(&value)?;
+        let inline_start = value.len() - inline.len();
+        Ok(Self { key, value, head, inline_start })
+    }
+
+    /// The newest view, if this row holds it whole.
+    pub(crate) fn whole_view(&self) -> Option<View> {
+        let (view, _) = version::whole_view(&self.value[self.inline_start..])?;
+        Some(View::from_canonical(self.value.slice_ref(view)))
+    }
+
+    pub(crate) fn to_stored(&self) -> Result<StoredHead, Error> {
+        let (collection, key) = head::decode_key(&self.key)?;
+        let inline = (self.inline_start < self.value.len()).then(|| self.value.slice(self.inline_start..));
+        Ok(StoredHead { collection, key, head: self.head, inline })
+    }
+}
+
 /// Which deleted documents a scan returns besides the live ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Deleted {
@@ -118,23 +148,25 @@ pub fn documents(
     deleted: Deleted,
     limit: usize,
 ) -> Result<Vec<StoredHead>, Error> {
-    documents_towards(rows, range, deleted, limit, Direction::Forward)
+    head_rows(rows, range, deleted, limit, Direction::Forward)?.iter().map(HeadRow::to_stored).collect()
 }
 
 /// Like [`documents`], in either direction.
-pub(crate) fn documents_towards(
+pub(crate) fn head_rows(
     rows: &dyn OrderedStore,
     range: &KeyRange,
     deleted: Deleted,
     limit: usize,
     direction: Direction,
-) -> Result<Vec<StoredHead>, Error> {
+) -> Result<Vec<HeadRow>, Error> {
     let (mut found, mut rest) = (Vec::new(), Some(range.clone()));
     // Documents that were deleted under an older format are among the live ones.
     let mut step = limit;
     while rest.is_some() && found.len() < limit {
-        for (key, row) in next_rows(rows, &mut rest, step, direction)? {
-            let stored = StoredHead::decode(head::decode_key(&key)?, &row)?;
+        let next = next_rows(rows, &mut rest, step, direction)?;
+        found.reserve(next.len());
+        for row in next {
+            let stored = HeadRow::decode(row)?;
             found.extend(deleted.admits(&stored.head).then_some(stored));
         }
         step = TOMBSTONES_STEP;
@@ -145,7 +177,7 @@ pub(crate) fn documents_towards(
     }
     let back = if direction == Direction::Forward { Direction::Backward } else { Direction::Forward };
     let window = match found.last().filter(|_| found.len() == limit) {
-        Some(last) => range.clone().behind(head::key(last.collection, &last.key), back),
+        Some(last) => range.clone().behind(last.key.clone(), back),
         None => range.clone(),
     };
     let tombstones = tombstones(rows, &window, deleted, limit, direction)?;
@@ -154,7 +186,7 @@ pub(crate) fn documents_towards(
     }
     let mut merged = BTreeMap::new();
     for stored in tombstones.into_iter().chain(found) {
-        merged.insert((stored.collection, stored.key.clone()), stored);
+        merged.insert(stored.key.clone(), stored);
     }
     Ok(towards(merged.into_values(), direction).take(limit).collect())
 }
@@ -169,16 +201,16 @@ fn tombstones(
     deleted: Deleted,
     limit: usize,
     direction: Direction,
-) -> Result<Vec<StoredHead>, Error> {
-    let admitted = |head_key: &[u8], row: &Bytes| -> Result<Option<StoredHead>, Error> {
-        Ok(Some(StoredHead::decode(head::decode_key(head_key)?, row)?).filter(|stored| deleted.admits(&stored.head)))
+) -> Result<Vec<HeadRow>, Error> {
+    let admitted = |head_key: Bytes, row: Bytes| -> Result<Option<HeadRow>, Error> {
+        Ok(Some(HeadRow::decode((head_key, row))?).filter(|stored| deleted.admits(&stored.head)))
     };
     let (mut found, mut rest) = (Vec::new(), Some(tombstone::range(heads)));
     let mut entries = if let Deleted::After(version) = deleted { Some(feed::after(version)) } else { None };
     let mut changed = BTreeSet::new();
     loop {
         for (key, row) in next_rows(rows, &mut rest, TOMBSTONES_STEP, direction)? {
-            found.extend(admitted(&tombstone::head_key(&key), &row)?);
+            found.extend(admitted(tombstone::head_key(&key), row)?);
         }
         if rest.is_none() || found.len() >= limit {
             return Ok(found);
@@ -188,7 +220,7 @@ fn tombstones(
             changed.extend(Some(head::key(entry.collection, &entry.key)).filter(|key| contains(heads.bounds(), key)));
         }
         if deleted != Deleted::All && entries.is_none() {
-            let read = |key: &Bytes| rows.get(&tombstone::key(key))?.map_or(Ok(None), |row| admitted(key, &row));
+            let read = |key: &Bytes| rows.get(&tombstone::key(key))?.map_or(Ok(None), |row| admitted(key.clone(), row));
             return towards(changed.iter(), direction).map(read).filter_map(Result::transpose).take(limit).collect();
         }
     }

@@ -1,5 +1,5 @@
-//! An edge for programs without a tokio runtime. It runs on threads of its own, and its calls block until they are
-//! answered. Do not use it within a tokio runtime.
+//! An edge for programs without a tokio runtime. Its calls block, and reads run on the calling thread. Writes and the sync have threads of
+//! their own. Do not use it within a tokio runtime.
 
 use std::io;
 use std::io::Read as _;
@@ -20,6 +20,8 @@ use crate::edge::folder::EdgeOptions;
 use crate::edge::{self, OpenError};
 use crate::limits::BLOCKING_THREADS;
 use crate::owner::Stopped;
+#[doc(hidden)]
+pub use crate::owner::caller::block_on;
 use crate::replica::{Answer, CoreVerdict, FeedPage, FeedRequest, Progress, Receipt, Transacted};
 use crate::sync;
 
@@ -81,7 +83,7 @@ impl Edge {
     /// # Errors
     /// A [`skerry_model::problem::Problem`].
     pub fn get(&self, at: Address) -> Answer<Read> {
-        self.runtime.block_on(self.edge.get(at))
+        block_on(&self.runtime, self.edge.get(at))
     }
 
     /// Like [`edge::Edge::write`].
@@ -89,7 +91,7 @@ impl Edge {
     /// # Errors
     /// A [`skerry_model::problem::Problem`].
     pub fn write(&self, at: Address, request: impl Into<WriteRequest>) -> Answer<Written> {
-        self.runtime.block_on(self.edge.write(at, request.into()))
+        block_on(&self.runtime, self.edge.write(at, request.into()))
     }
 
     /// Like [`edge::Edge::transact`].
@@ -97,7 +99,7 @@ impl Edge {
     /// # Errors
     /// A [`skerry_model::problem::Problem`].
     pub fn transact(&self, transaction: Transaction, key: Option<IdempotencyKey>) -> Answer<Transacted> {
-        self.runtime.block_on(self.edge.transact(transaction, key))
+        block_on(&self.runtime, self.edge.transact(transaction, key))
     }
 
     /// Like [`edge::Edge::wait_for_core`].
@@ -105,7 +107,7 @@ impl Edge {
     /// # Errors
     /// A [`skerry_model::problem::Problem`].
     pub fn wait_for_core(&self, receipt: &Receipt, timeout: Duration) -> Answer<CoreVerdict> {
-        self.runtime.block_on(self.edge.wait_for_core(receipt, timeout))
+        block_on(&self.runtime, self.edge.wait_for_core(receipt, timeout))
     }
 
     /// Like [`edge::Edge::write_bulk`].
@@ -115,7 +117,7 @@ impl Edge {
         collection: CollectionName,
         writes: Vec<(DocumentKey, WriteRequest)>,
     ) -> Vec<Answer<Written>> {
-        self.runtime.block_on(self.edge.write_bulk(collection, writes))
+        block_on(&self.runtime, self.edge.write_bulk(collection, writes))
     }
 
     /// Like [`edge::Edge::scan`].
@@ -123,7 +125,7 @@ impl Edge {
     /// # Errors
     /// A [`skerry_model::problem::Problem`].
     pub fn scan(&self, collection: CollectionName, scan: Scan) -> Answer<Page> {
-        self.runtime.block_on(self.edge.scan(collection, scan))
+        block_on(&self.runtime, self.edge.scan(collection, scan))
     }
 
     /// Like [`edge::Edge::find`].
@@ -131,7 +133,7 @@ impl Edge {
     /// # Errors
     /// A [`skerry_model::problem::Problem`].
     pub fn find(&self, collection: CollectionName, find: Find) -> Answer<FoundPage> {
-        self.runtime.block_on(self.edge.find(collection, find))
+        block_on(&self.runtime, self.edge.find(collection, find))
     }
 
     /// Like [`edge::Edge::count`].
@@ -139,7 +141,7 @@ impl Edge {
     /// # Errors
     /// A [`skerry_model::problem::Problem`].
     pub fn count(&self, collection: CollectionName, find: Find) -> Answer<Count> {
-        self.runtime.block_on(self.edge.count(collection, find))
+        block_on(&self.runtime, self.edge.count(collection, find))
     }
 
     /// Like [`edge::Edge::group`].
@@ -147,7 +149,7 @@ impl Edge {
     /// # Errors
     /// A [`skerry_model::problem::Problem`].
     pub fn group(&self, collection: CollectionName, request: GroupedFind) -> Answer<Groups> {
-        self.runtime.block_on(self.edge.group(collection, request))
+        block_on(&self.runtime, self.edge.group(collection, request))
     }
 
     /// Like [`edge::Edge::watch_groups`]. Each step waits for the next result.
@@ -159,8 +161,8 @@ impl Edge {
         collection: CollectionName,
         request: GroupedFind,
     ) -> Answer<impl Iterator<Item = Answer<Groups>>> {
-        let mut results = self.runtime.block_on(self.edge.watch_groups(collection, request))?;
-        Ok(std::iter::from_fn(move || self.runtime.block_on(results.next())))
+        let mut results = block_on(&self.runtime, self.edge.watch_groups(collection, request))?;
+        Ok(std::iter::from_fn(move || block_on(&self.runtime, results.next())))
     }
 
     /// Like [`edge::Edge::attach`].
@@ -176,13 +178,13 @@ impl Edge {
                 .map(|bytes| (bytes > 0).then_some(part))
                 .transpose()
         });
-        self.runtime.block_on(self.edge.attach(at, futures::stream::iter(parts)))
+        block_on(&self.runtime, self.edge.attach(at, futures::stream::iter(parts)))
     }
 
     /// Like [`edge::Edge::attachment`]. Each step waits for the next part.
     pub fn attachment(&self, at: Address, name: Attachment) -> impl Iterator<Item = Answer<bytes::Bytes>> {
         let mut parts = self.edge.attachment(at, name);
-        std::iter::from_fn(move || self.runtime.block_on(parts.next()))
+        std::iter::from_fn(move || block_on(&self.runtime, parts.next()))
     }
 
     /// Like [`edge::Edge::attachment_status`].
@@ -196,7 +198,7 @@ impl Edge {
     /// # Errors
     /// A [`skerry_model::problem::Problem`].
     pub fn explain(&self, collection: CollectionName, find: Find) -> Answer<Explanation> {
-        self.runtime.block_on(self.edge.explain(collection, find))
+        block_on(&self.runtime, self.edge.explain(collection, find))
     }
 
     /// Like [`edge::Edge::indexes`].
@@ -204,7 +206,7 @@ impl Edge {
     /// # Errors
     /// A [`skerry_model::problem::Problem`].
     pub fn indexes(&self, collection: CollectionName) -> Answer<IndexList> {
-        self.runtime.block_on(self.edge.indexes(collection))
+        block_on(&self.runtime, self.edge.indexes(collection))
     }
 
     /// Like [`edge::Edge::watch`]. Each step waits for the next page.
@@ -212,8 +214,8 @@ impl Edge {
     /// # Errors
     /// A [`skerry_model::problem::Problem`].
     pub fn watch(&self, collection: CollectionName, find: Find) -> Answer<impl Iterator<Item = Answer<FoundPage>>> {
-        let mut pages = self.runtime.block_on(self.edge.watch(collection, find))?;
-        Ok(std::iter::from_fn(move || self.runtime.block_on(pages.next())))
+        let mut pages = block_on(&self.runtime, self.edge.watch(collection, find))?;
+        Ok(std::iter::from_fn(move || block_on(&self.runtime, pages.next())))
     }
 
     /// Like [`edge::Edge::feed`]. Each step waits for the next page, and the iterator ends after a problem.
@@ -221,9 +223,9 @@ impl Edge {
     /// # Errors
     /// A [`skerry_model::problem::Problem`].
     pub fn feed(&self, request: FeedRequest) -> Answer<impl Iterator<Item = Answer<FeedPage>>> {
-        let mut feed = Some(self.runtime.block_on(self.edge.feed(request))?);
+        let mut feed = Some(block_on(&self.runtime, self.edge.feed(request))?);
         Ok(std::iter::from_fn(move || {
-            let page = self.runtime.block_on(feed.as_mut()?.next());
+            let page = block_on(&self.runtime, feed.as_mut()?.next());
             Some(page.inspect_err(|_| feed = None))
         }))
     }
@@ -233,7 +235,7 @@ impl Edge {
     /// # Errors
     /// A [`skerry_model::problem::Problem`].
     pub fn progress(&self, at: Address) -> Answer<Progress> {
-        self.runtime.block_on(self.edge.progress(at))
+        block_on(&self.runtime, self.edge.progress(at))
     }
 
     /// Like [`edge::Edge::sync_now`].
@@ -241,7 +243,7 @@ impl Edge {
     /// # Errors
     /// [`sync::Error`].
     pub fn sync_now(&self) -> Result<SyncStatus, sync::Error> {
-        self.runtime.block_on(self.edge.sync_now())
+        block_on(&self.runtime, self.edge.sync_now())
     }
 
     /// Events about documents that change from now on.
@@ -255,7 +257,7 @@ impl Edge {
     /// # Errors
     /// [`Stopped`].
     pub fn close(self) -> Result<(), Stopped> {
-        self.runtime.block_on(self.edge.close())
+        block_on(&self.runtime, self.edge.close())
     }
 }
 
@@ -263,6 +265,6 @@ impl Iterator for ChangesIter<'_> {
     type Item = ChangeEvent;
 
     fn next(&mut self) -> Option<ChangeEvent> {
-        self.edge.runtime.block_on(self.changes.next())
+        block_on(&self.edge.runtime, self.changes.next())
     }
 }

@@ -177,6 +177,12 @@ pub const FORKS_WITHIN_MS: u64 = 60 * 60 * 1000;
 pub const CHANGES_MAX: usize = 4_096;
 /// The number of worker threads of an edge with a runtime of its own.
 pub const BLOCKING_THREADS: usize = 2;
+/// The stack that a blocking call needs for the deepest request, in bytes.
+#[cfg(not(target_family = "wasm"))]
+pub(crate) const CALLER_STACK_BYTES_MIN: usize = 384 << 10;
+/// The stack that a caller with less gets for the time of its call. A thread of the edge has as much.
+#[cfg(not(target_family = "wasm"))]
+pub(crate) const SPARE_STACK_BYTES: usize = 2 << 20;
 /// The pause before a node is asked again for a part of a copy that it does not have yet.
 pub const COPY_PAUSE: Duration = Duration::from_millis(100);
 /// How many deltas of one document are stored without merging them. Beyond that, they are merged.

@@ -2,6 +2,8 @@
 //! with one fsync, and only then answers. If the database fails, nobody knows what was stored. Then the owner answers
 //! nobody and stops the edge.
 
+#[cfg(not(target_family = "wasm"))]
+pub(crate) mod caller;
 #[cfg_attr(target_family = "wasm", path = "owner/event_loop.rs")]
 mod executor;
 

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use futures::stream::{self, StreamExt as _};
 use parking_lot::RwLock;
+use skerry_edge::blocking::block_on;
 use skerry_edge::limits::BLOCKING_THREADS;
 use skerry_edge::replica::Answer;
 use skerry_edge::requests::{Request, Values};
@@ -53,7 +54,7 @@ impl Database {
             let mut runtime = Builder::new_multi_thread();
             let runtime = runtime.worker_threads(BLOCKING_THREADS).thread_name("skerry").enable_all().build();
             let runtime = runtime.map_err(|error| Failure::unavailable(&error))?;
-            let edge = run(&runtime, options::open(options))?;
+            let edge = block_on(&runtime, options::open(options))?;
             Ok(Self(OfProcess::new(RwLock::new(Some(Running { edge, runtime, tasks: CancellationToken::new() })))))
         })
     }
@@ -61,22 +62,20 @@ impl Database {
     /// Carries out a message: a request, a line feed and the body, in UTF-8. Bindings pass one slice much faster than two strings.
     pub fn call(&self, message: &[u8]) -> Result<String, Failure> {
         let (request, body) = split(message)?;
-        self.with(|Running { edge, runtime, .. }| {
-            let edge = edge.clone();
-            run(runtime, async move { Ok(request.call(&edge, &body).await?) })
-        })
+        self.with(|Running { edge, runtime, .. }| Ok(block_on(runtime, request.call(edge, body))?))
     }
 
     /// Like `call`, but the response is the only value of a task.
     pub fn start(&self, message: &[u8]) -> Result<Arc<Task>, Failure> {
         let (request, body) = split(message)?;
+        let body = body.to_owned();
         self.spawn(move |edge| Ok(stream::once(async move { request.call(&edge, &body).await }).boxed()))
     }
 
     /// Follows the response to a message.
     pub fn watch(&self, message: &[u8]) -> Result<Arc<Task>, Failure> {
         let (request, body) = split(message)?;
-        self.spawn(move |edge| request.watch(edge, &body))
+        self.spawn(move |edge| request.watch(edge, body))
     }
 
     /// Stores the file at `path` for a document. The task's value is the name of the attachment.
@@ -116,10 +115,11 @@ impl Database {
         guarded(|| work(state.as_ref().ok_or_else(Failure::closed)?))
     }
 
-    fn spawn(&self, values: impl FnOnce(Edge) -> Answer<Values> + Send + 'static) -> Result<Arc<Task>, Failure> {
+    fn spawn(&self, values: impl FnOnce(Edge) -> Answer<Values>) -> Result<Arc<Task>, Failure> {
         self.with(|Running { edge, runtime, tasks }| {
-            let (edge, cancelled) = (edge.clone(), tasks.child_token());
-            run(runtime, async move {
+            let edge = edge.clone();
+            let cancelled = tasks.child_token();
+            block_on(runtime, async move {
                 let values = values(edge.clone())?;
                 // A watch ends when the disk fails, and its reader must learn why.
                 let end = stream::once(async move { Err(edge.stopped().await.into()) });
@@ -136,17 +136,9 @@ impl Drop for Database {
     }
 }
 
-/// Runs work on the edge's threads, because the stack of the caller can be too small for a deep document.
-fn run<T: Send + 'static>(
-    runtime: &Runtime,
-    work: impl Future<Output = Result<T, Failure>> + Send + 'static,
-) -> Result<T, Failure> {
-    runtime.block_on(runtime.spawn(Box::pin(work))).map_err(|ended| Failure::of_panic(&*ended.into_panic()))?
-}
-
-fn split(message: &[u8]) -> Answer<(Request, String)> {
+fn split(message: &[u8]) -> Answer<(Request, &str)> {
     let text = str::from_utf8(message)
         .map_err(|error| Problem::new(ProblemKind::Malformed, format!("the request: {error}")))?;
     let (request, body) = text.split_once('\n').unwrap_or((text, ""));
-    Ok((Request::parse(request)?, body.to_owned()))
+    Ok((Request::parse(request)?, body))
 }

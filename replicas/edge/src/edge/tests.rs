@@ -1,5 +1,6 @@
 //! Tests a whole edge over HTTP, with a real database, against the small core of the replica tests.
 
+mod blocking_callers;
 mod queries;
 mod slow_plugins;
 

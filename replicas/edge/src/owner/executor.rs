@@ -1,6 +1,7 @@
 //! Runs the owner and the blocking work on threads. A simulation runs them in tasks and at once, because a thread would finish
 //! at a moment that the seed does not determine.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
@@ -8,7 +9,7 @@ use skerry_store::Readers;
 use tokio::runtime;
 use tokio::task::{JoinError, spawn_blocking};
 
-use super::RunsOn;
+use super::{RunsOn, caller};
 
 pub(crate) const HAS_THREADS: bool = true;
 
@@ -58,6 +59,7 @@ impl Executor {
 
     pub(super) async fn read<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         let reading = match self.runs {
+            RunsOn::InThread if caller::may_block() => return catch_unwind(AssertUnwindSafe(read)).ok(),
             RunsOn::InThread => {
                 // Callers on other runtimes share batches.
                 let _own_runtime = self.runtime.enter();

@@ -67,6 +67,8 @@ mod search;
 #[cfg(test)]
 mod speed;
 #[cfg(test)]
+mod sqlite;
+#[cfg(test)]
 mod sync;
 #[cfg(test)]
 mod tenants;

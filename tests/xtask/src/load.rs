@@ -29,7 +29,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     documents: Option<u32>,
     /// Run the measurements whose names contain this: attachments, clusters, failover, fleet, fusion, goals, growth, idle, languages,
-    /// life, removals, rights, search, speed, tenants, tills, time, tokens, transactions or waiting. `measure` runs all
+    /// life, removals, rights, search, speed, sqlite, tenants, tills, time, tokens, transactions or waiting. `measure` runs all
     #[arg(default_value = "goals")]
     only: String,
 }

@@ -131,4 +131,4 @@ groups:
           or (skerry_link_reverts_total > 0 unless last_over_time(skerry_link_reverts_total[1d] offset 1h) > 0)
         labels: { severity: ticket }
         annotations:
-          summary: "The cluster of {{ $labels.instance }} was started on an older copy of its folders: check who reverted it"
+          summary: "The cluster of {{ $labels.instance }} was started on an older copy of its folders: run skerry recover, or a write of an edge can count twice"

@@ -332,13 +332,13 @@ tests:
         exp_alerts:
           - exp_labels: { severity: "ticket", instance: "core-1" }
             exp_annotations:
-              summary: "The cluster of core-1 was started on an older copy of its folders: check who reverted it"
+              summary: "The cluster of core-1 was started on an older copy of its folders: run skerry recover, or a write of an edge can count twice"
           - exp_labels: { severity: "ticket", instance: "core-2" }
             exp_annotations:
-              summary: "The cluster of core-2 was started on an older copy of its folders: check who reverted it"
+              summary: "The cluster of core-2 was started on an older copy of its folders: run skerry recover, or a write of an edge can count twice"
           - exp_labels: { severity: "ticket", instance: "core-3" }
             exp_annotations:
-              summary: "The cluster of core-3 was started on an older copy of its folders: check who reverted it"
+              summary: "The cluster of core-3 was started on an older copy of its folders: run skerry recover, or a write of an edge can count twice"
       - eval_time: 3h
         alertname: SkerryClusterReverted
         exp_alerts: []

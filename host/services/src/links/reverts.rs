@@ -52,7 +52,11 @@ impl LinkService {
             return Ok(());
         }
         let name = catalog.links.name_of(cluster);
-        tracing::warn!(cluster = %name, "this cluster runs on an older copy of its folders; getting its lost writes back");
+        tracing::warn!(
+            cluster = %name,
+            "this cluster runs on an older copy of its folders; getting its lost writes back; if an edge has ever synced with \
+             it, run `skerry recover`, or a write of that edge can count twice"
+        );
         count(&self.counts.reverts, 1);
         // The older copy may be one round behind the cursor.
         for _ in 0..=u8::from(link.round.wrapping_add(1) == cursor.source.number) {

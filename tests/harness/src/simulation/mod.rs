@@ -202,6 +202,8 @@ pub struct World {
     pub store: SimulatedStore,
     /// Whether the cluster has an archive.
     is_archived: bool,
+    /// Whether the cluster runs on older copies of its folders, and has not been recovered since.
+    is_reverted: bool,
     pub wires: Wires,
     /// The machine at index 0 has node 1.
     pub machines: Vec<Machine>,
@@ -275,6 +277,7 @@ impl World {
             now_us: 0,
             store,
             is_archived: setup.archived.is_some(),
+            is_reverted: false,
             wires: Wires::new(random.random(), setup.flaw),
             runs: vec![0; machines.len()],
             machines,

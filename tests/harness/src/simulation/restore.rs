@@ -141,6 +141,7 @@ impl World {
             self.machines[at].disk = copy;
         }
         self.faults.add(FaultKind::ClusterReverted);
+        self.is_reverted = true;
         self.changing.clear();
         self.checkers_of_core = crate::checkers::of_core();
         self.watch_jobs_anew();
@@ -148,6 +149,12 @@ impl World {
         self.note_lost_writes(&Loss::Revert);
         let leader = self.await_leader()?;
         self.begin_histories(leader, &Loss::Revert, had_transactions)
+    }
+
+    /// Whether the cluster must be recovered before the edges of `other` come here. One that has left without finishing its move is
+    /// still an edge of this cluster, which has forgotten its last pushes.
+    pub(super) fn needs_recovery_for(&self, other: &Self) -> bool {
+        self.is_reverted && other.edges.have_left(&self.edges)
     }
 
     /// How often the whole core has gone back to an earlier state.
@@ -180,6 +187,7 @@ impl World {
     fn lose_core(&mut self) {
         (0..self.machines.len()).for_each(|at| self.power_off(at));
         self.faults.add(FaultKind::Restore);
+        self.is_reverted = false;
         self.edges.lose_core();
         self.watch_jobs_anew();
         // The lost nodes never answer these requests.

@@ -78,6 +78,10 @@ impl Cities {
     /// Carries out a command at a random cluster.
     pub(super) fn operate(&mut self, command: Command) -> Result<(), String> {
         (0..self.random.random_range(0..3)).for_each(|_| self.turn());
+        let brings_edges = matches!(command, Command::MoveEdge | Command::Remove | Command::LinkAgain);
+        if brings_edges && self.world.needs_recovery_for(&self.world.linked[self.next()].0) {
+            self.restore_within(RETRY_US_MAX)?;
+        }
         if matches!(command, Command::MoveEdge | Command::Remove | Command::Recreate) {
             let next = self.next();
             self.world.linked[next].0.perhaps_cut_off(&mut self.random);

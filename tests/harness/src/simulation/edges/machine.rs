@@ -46,6 +46,8 @@ pub(crate) struct EdgeMachine {
     fuse: Fuse,
     has_committed: Arc<AtomicBool>,
     cores: Vec<String>,
+    /// The URLs that it had before [`Self::point_at`].
+    pub(super) former_cores: Vec<String>,
     subscription: Subscription,
     seed: u64,
     process: Option<(Runtime, Edge)>,
@@ -86,6 +88,7 @@ impl EdgeMachine {
             fuse: Fuse::default(),
             has_committed: Arc::default(),
             cores,
+            former_cores: Vec::new(),
             subscription: if number.is_multiple_of(2) { only_checked() } else { Subscription::All },
             seed,
             process: None,
@@ -185,7 +188,7 @@ impl EdgeMachine {
     /// Restarts the edge with the URLs of other nodes.
     pub(crate) fn point_at(&mut self, cores: Vec<String>) {
         self.kill();
-        self.cores = cores;
+        self.former_cores.extend(std::mem::replace(&mut self.cores, cores));
         self.start();
     }
 
@@ -193,7 +196,13 @@ impl EdgeMachine {
     pub(crate) fn twin(&mut self, seed: u64) -> Self {
         self.has_twin = true;
         let (replica, disk) = (self.replica.clone(), self.copy_disk());
-        Self { replica, disk, has_twin: true, ..Self::new(0, seed, self.cores.clone()) }
+        Self {
+            replica,
+            disk,
+            has_twin: true,
+            former_cores: self.former_cores.clone(),
+            ..Self::new(0, seed, self.cores.clone())
+        }
     }
 
     /// Stops the machine after `left` more commits. `kept` says whether the commit that stops it still reaches the

@@ -97,6 +97,11 @@ impl Edges {
         self.all().next().is_some()
     }
 
+    /// Whether one of these edges has earlier synced with the core of `other`.
+    pub(super) fn have_left(&self, other: &Self) -> bool {
+        self.all().any(|edge| edge.former_cores.iter().any(|url| other.cores.contains(url)))
+    }
+
     /// With the devices of the crew.
     fn all(&self) -> impl Iterator<Item = &EdgeMachine> {
         self.machines.iter().chain(self.crew.iter().flat_map(Crew::devices))

@@ -225,3 +225,8 @@ fn a_file_waits_for_its_held_document() {
 fn a_file_that_was_only_listed_crosses_the_link_again() {
     pass(Scenario::ListedFile, 1);
 }
+
+#[test]
+fn a_file_reaches_the_collection_that_replaces_another() {
+    pass(Scenario::FileOfNewCollection, 3);
+}

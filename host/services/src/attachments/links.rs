@@ -1,15 +1,16 @@
 //! Copies files between linked clusters. On the side that connects, the leader of shard 0 follows the feed of complete files of each
 //! side, and offers them to the other. A file may so arrive before or after its document.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use skerry_api::attachments::{
-    Answer, FileCall, FileCursor, FileEnd, FileId, FileReply, FileRequest, LinkedCall, Naming, copy,
+    Answer, FileCall, FileCursor, FileEnd, FileId, FileReply, FileRequest, LinkedCall, Naming, copy, unavailable,
 };
-use skerry_model::problem::ProblemKind;
-use skerry_model::{ClusterId, Scn, cbor};
+use skerry_model::problem::{Problem, ProblemKind};
+use skerry_model::{ClusterId, CollectionName, Nonce, Scn, cbor};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -20,6 +21,7 @@ use super::{AttachmentService, read_rows};
 use crate::archive::limits::FILES_STEP;
 use crate::links::limits::LINK_POLL;
 use crate::links::wire::{Connection, Target};
+use crate::shard::catalog::Catalog;
 use crate::shard::compat::unproven::WriterHash;
 use crate::shard::format::Format;
 use crate::shard::keys::attachment;
@@ -103,6 +105,22 @@ async fn copy_with_proofs(file: &FileId, source: Side<'_>, target: Side<'_>) -> 
     }
 }
 
+/// Files travel under the name of their collection. If one side still has a deleted collection of that name, it would delete them with it.
+async fn check_same_collection(name: &CollectionName, source: Side<'_>, target: Side<'_>) -> Answer<()> {
+    let of_source = source.call(LinkedCall::Birth(name.clone())).await;
+    let of_target = target.call(LinkedCall::Birth(name.clone())).await;
+    match (of_source, of_target) {
+        (Ok(one), Ok(other)) if one == other => Ok(()),
+        (Ok(_), Ok(_)) => Err(Problem::new(
+            ProblemKind::CollectionNotFound,
+            format!("one of the two clusters does not know the present collection {name} yet"),
+        )),
+        // A cluster of release 0.4.0 cannot tell.
+        (Err(problem), _) | (_, Err(problem)) if problem.kind == ProblemKind::Malformed => Ok(()),
+        (Err(problem), _) | (_, Err(problem)) => Err(problem),
+    }
+}
+
 impl AttachmentService {
     pub(super) async fn serve_link(&self, other: ClusterId, call: LinkedCall) -> Answer<FileReply> {
         let round = self.links.round(other).map(|round| Some((round.timeline, round.number)))?;
@@ -121,9 +139,18 @@ impl AttachmentService {
                 self.holder(FileUser::Core, at, None).await?.take_proofs(name, &writers).await?;
                 Ok(FileReply::Written)
             }
+            LinkedCall::Birth(name) => self.birth(&name).await.map(FileReply::Birth),
             LinkedCall::Feed(None) => Ok(FileReply::Feed(Vec::new(), start)),
             LinkedCall::Feed(Some(cursor)) => self.feed(if cursor.round == round { cursor } else { start }).await,
         }
+    }
+
+    /// A file is stored by the catalog of its own shard, so all shards must agree.
+    async fn birth(&self, name: &CollectionName) -> Answer<Option<Nonce>> {
+        let birth_in = |catalog: Arc<Catalog>| Some(catalog.collection(name)?.shared()?.birth.digest());
+        let newest = birth_in(self.node.newest_catalog().await?);
+        let is_settled = self.node.shards().iter().all(|shard| birth_in(shard.state.catalog()) == newest);
+        is_settled.then_some(newest).ok_or_else(|| unavailable(format!("the collection {name} is changing")))
     }
 
     /// Notes why the files of a link are behind in one direction, so that every node can report it.
@@ -212,6 +239,13 @@ impl AttachmentService {
                 (target_round, cursor) = (round, FileCursor::default());
             }
             let (files, next) = source.call(LinkedCall::Feed(Some(cursor))).await?.feed()?;
+            // The files are copied in any case, because a restored collection may name those of the deleted one.
+            for name in BTreeSet::from_iter(files.iter().map(|file| &file.at.collection)) {
+                match check_same_collection(name, source, target).await {
+                    Err(problem) if problem.kind == ProblemKind::Unavailable => return Err(problem),
+                    checked => failed = failed.or(checked.err()),
+                }
+            }
             for file in &files {
                 if lag.told.as_ref().is_none_or(Option::is_none) {
                     lag.report(source, target, Some("they are being copied".to_owned())).await;

@@ -31,7 +31,7 @@ use skerry_model::attachment::{Attachment, PART_BYTES, PartList};
 use skerry_model::compat::reason::{FILE_DAMAGED, Reason};
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::Address;
-use skerry_model::{ClusterId, Scn, Timeline, cbor};
+use skerry_model::{ClusterId, CollectionName, Scn, Timeline, cbor};
 
 use crate::limits::{FILE_ROUND_PARTS_MAX, FILE_ROUND_QUICK};
 use crate::tasks::Instant;
@@ -108,6 +108,8 @@ pub enum LinkedCall {
     Proofs(FileId),
     /// Passes these on to a cluster that has the file.
     TakeProofs(FileId, Vec<Nonce>),
+    /// Asks which shared collection has this name now.
+    Birth(CollectionName),
 }
 
 /// A position among the complete files of a cluster.
@@ -127,6 +129,8 @@ pub enum FileReply {
     Written,
     Feed(Vec<FileId>, FileCursor),
     Proofs(Vec<Nonce>),
+    /// The digest of the birth. `None` if there is no such shared collection.
+    Birth(Option<Nonce>),
 }
 
 impl FileRequest {

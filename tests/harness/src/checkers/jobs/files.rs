@@ -1,9 +1,11 @@
 //! The files of jobs. An acknowledged file can be read while its job names it, and only by those whose rights have covered it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::Value;
+use skerry_model::ClusterId;
 use skerry_model::attachment::PART_BYTES;
 
 use super::super::excuse::Excuse;
@@ -21,8 +23,8 @@ pub(crate) struct FileEntry {
     pub(crate) content: Bytes,
     /// Who has acknowledged the bytes.
     pub(crate) witness: Option<Witness>,
-    /// Since when a node has it, in milliseconds since 1970.
-    pub(crate) stored_ms: Option<i64>,
+    /// Since when a node of each cluster has it, in milliseconds since 1970.
+    pub(crate) stored_ms: BTreeMap<ClusterId, i64>,
     /// Whether the delete of its collection may have removed it for good.
     may_be_removed: bool,
     /// How many erasures of its job's history had ended when it was entered.
@@ -77,10 +79,10 @@ impl JobLedger {
         self.files.get_mut(&(job.to_owned(), name.to_owned())).expect("each name in a job was entered")
     }
 
-    /// Notes the delete of the collection. Its restore must bring back only the named files that were stored by `restored_ms`.
-    pub(crate) fn allow_removal_of_files(&mut self, restored_ms: i64) {
+    /// Notes the delete of the collection. Its restore must bring back only the named files that its `home` had by `restored_ms`.
+    pub(crate) fn allow_removal_of_files(&mut self, home: ClusterId, restored_ms: i64) {
         for file in self.files.values_mut() {
-            file.may_be_removed |= !file.was_named || file.stored_ms.is_none_or(|ms| ms > restored_ms);
+            file.may_be_removed |= !file.was_named || file.stored_ms.get(&home).is_none_or(|ms| *ms > restored_ms);
         }
     }
 

@@ -90,6 +90,8 @@ pub enum Scenario {
     LateName { is_held: bool },
     /// A cluster deletes a file that only a listed entry of the other one names. It gets the file again once the document names it.
     ListedFile,
+    /// A collection is deleted and created again. A file of the new one crosses the link before the news of that.
+    FileOfNewCollection,
 }
 
 impl Scenario {
@@ -163,6 +165,7 @@ impl Scenario {
                 Self::NodeReplaced => cities.node_replaced(),
                 Self::LateName { is_held } => cities.late_name(is_held),
                 Self::ListedFile => cities.listed_file(),
+                Self::FileOfNewCollection => cities.file_of_new_collection(),
             }?;
             cities.world.rest()?;
             cities.audit()?;

@@ -1,4 +1,4 @@
-//! Attached files, whose documents cross a link later than they do.
+//! Attached files, whose documents or collections cross a link later than they do.
 
 use bytes::Bytes;
 use futures::stream;
@@ -8,9 +8,12 @@ use skerry_api::attachments::routes::FileService as _;
 use skerry_api::attachments::{FileId, FileRequest, parts_of};
 use skerry_host::links::limits::VERIFIED_EVERY;
 use skerry_host::messages::link::LinkRequest;
+use skerry_host::shard::catalog::CatalogStep;
 use skerry_host::shard::keys::stranded::{Cause, StrandedDocument};
 use skerry_host::shard::record::LinkNote;
+use skerry_model::CollectionName;
 use skerry_model::document::View;
+use skerry_model::policy::Policy;
 use skerry_model::request::Address;
 
 use super::{A_WHILE, BERLIN, Cities, GROWING, MUNICH, address, check, load};
@@ -19,7 +22,7 @@ const PHOTO: Bytes = Bytes::from_static(b"a photo");
 
 impl Cities {
     pub(super) fn late_name(&mut self, is_held: bool) -> Result<(), String> {
-        let file = self.attach_in_berlin()?;
+        let file = self.attach_in_berlin(address(GROWING, 0))?;
         let FileId { at, name } = file.clone();
         self.patch(BERLIN, &at, json!({ "photo": name }))?;
         self.at_rest(&at)?;
@@ -43,7 +46,7 @@ impl Cities {
     }
 
     pub(super) fn listed_file(&mut self) -> Result<(), String> {
-        let file = self.attach_in_berlin()?;
+        let file = self.attach_in_berlin(address(GROWING, 0))?;
         let content = json!({ "photo": file.name });
         let entry = StrandedDocument {
             at: file.at.clone(),
@@ -61,9 +64,43 @@ impl Cities {
         check(self.munich_has(&file)?, "the file has not crossed the link again")
     }
 
-    fn attach_in_berlin(&mut self) -> Result<FileId, String> {
+    pub(super) fn file_of_new_collection(&mut self) -> Result<(), String> {
+        let at = address("albums", 0);
+        self.create_in_berlin(&at.collection)?;
+        self.world.pass(A_WHILE)?;
+        self.lines.cut_off(BERLIN, u64::MAX);
+        // The link now pauses for longer after a failure than the copying of files.
+        self.world.pass(A_WHILE)?;
+        self.command("deleting a collection", |services| {
+            let name = at.collection.clone();
+            async move { services.links.delete_collection(name).await }
+        })?;
+        self.create_in_berlin(&at.collection)?;
+        let file = self.attach_in_berlin(at)?;
+        self.patch(BERLIN, &file.at, json!({ "photo": file.name }))?;
+        self.lines.mend();
+        self.world.pass(4 * A_WHILE)?;
+        check(self.munich_has(&file)?, "the file was deleted with the earlier collection")
+    }
+
+    fn create_in_berlin(&mut self, name: &CollectionName) -> Result<(), String> {
         self.turn_to(BERLIN);
-        let at = address(GROWING, 0);
+        self.command("creating a collection", |services| {
+            let step = CatalogStep::CreateCollection {
+                name: name.clone(),
+                policy: Policy::Json,
+                template: None,
+                text: Vec::new(),
+                settle: false,
+                inbox: None,
+                local: false,
+            };
+            async move { services.node.change_catalog(step).await }
+        })
+    }
+
+    fn attach_in_berlin(&mut self, at: Address) -> Result<FileId, String> {
+        self.turn_to(BERLIN);
         let document = at.clone();
         let attached = self.world.call(0, A_WHILE, |services| async move {
             let parts = parts_of(stream::iter([Ok(PHOTO)]));

@@ -274,8 +274,9 @@ impl Desk {
     /// Deletes the collection by mistake. If it cannot be restored, the operator creates it anew.
     async fn delete_and_restore(&self, client: &Client) {
         let name = &collection(JOBS);
+        let Ok(cluster) = client.cluster().await else { return };
         // Before the upgrade, the restore warns that the settings come one by one.
-        if !client.cluster().await.is_ok_and(|cluster| cluster.format == Format::newest().to_string()) {
+        if cluster.format != Format::newest().to_string() {
             return;
         }
         let Ok(before) = self.set_up(client).await.and(self.settings(client).await) else { return };
@@ -286,7 +287,9 @@ impl Desk {
         self.company.books().collection_deletions += 1;
         let deleted = client.delete_collection(name).await;
         tracing::info!(?deleted, "the operator deletes the jobs");
-        self.company.books().ledger.allow_removal_of_files(surely_restored_ms);
+        if !deleted.as_ref().is_err_and(|error| has_kind(error, ProblemKind::NotWritableHere)) {
+            self.company.books().ledger.allow_removal_of_files(cluster.cluster, surely_restored_ms);
+        }
         if deleted.is_ok() {
             let losses = self.company.books().ledger.losses;
             self.company.books().restore_began = (!self.has_met_loss()).then_some(losses);

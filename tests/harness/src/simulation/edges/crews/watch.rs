@@ -137,8 +137,12 @@ impl ShardWatch {
 
 fn note_stored_files(node: &Node, company: &Company) {
     let books = &mut *company.books();
-    for ((job, name), file) in books.ledger.files.iter_mut().filter(|(_, file)| file.stored_ms.is_none()) {
-        file.stored_ms = has_file(node, &address(JOBS, job), name).then_some(books.now_ms);
+    let cluster = node.peers().founding().cluster;
+    for ((job, name), file) in &mut books.ledger.files {
+        if !file.stored_ms.contains_key(&cluster) && has_file(node, &address(JOBS, job), name) {
+            tracing::info!(job, name, %cluster, books.now_ms, "a cluster has a file");
+            file.stored_ms.insert(cluster, books.now_ms);
+        }
     }
 }
 

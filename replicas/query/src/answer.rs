@@ -162,7 +162,7 @@ impl Found {
         serde_json::from_slice(self.view.bytes()).map_err(|error| malformed(error.to_string()).about(&self.key))
     }
 
-    /// The same JSON that serde writes, but without parsing the view.
+    /// The document as JSON. Unlike serde, this copies the view without parsing it.
     #[doc(hidden)]
     #[must_use]
     pub fn to_json(&self) -> Vec<u8> {

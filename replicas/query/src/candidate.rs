@@ -14,6 +14,7 @@ use skerry_model::problem::Problem;
 
 use crate::{Found, Scanned};
 
+#[doc(hidden)]
 #[derive(Debug)]
 pub enum Candidate {
     Stored(StoredDocument),

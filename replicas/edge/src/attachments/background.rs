@@ -210,7 +210,12 @@ impl Files {
         let (mut changes, mut counts, mut link) =
             (self.edge.owner.changes(), self.edge.owner.counts(), self.edge.link.clone());
         let (mut due, mut earliest, mut reviewed) = (Instant::now(), Instant::now(), None);
+        let mut index = self.index.subscribe();
         loop {
+            // Until there is a file to look after, writes need not wake this task.
+            if self.options.eager.is_empty() {
+                drop(index.wait_for(|index| !index.files.is_empty() || !index.jobs.is_empty()).await);
+            }
             // No event names the documents that these concern.
             let state =
                 Some((self.now().timeline, self.edge.reader.known().catalog, counts.borrow_and_update().stranded));

@@ -86,6 +86,8 @@ pub const PUSH_QUICK: Duration = Duration::from_secs(1);
 pub(crate) const PULLS_IN_MEMORY_BUDGET: u64 = 128;
 /// The pause before a pull while pushes succeed and the outbox has more changes than one push takes.
 pub const PULL_PAUSE_DURING_PUSHES: Duration = Duration::from_secs(1);
+/// An edge with unsent changes pauses before a pull for as long as the last answer took to install, but at most for this time.
+pub(crate) const PULL_PAUSE_DURING_WRITES_MAX: Duration = Duration::from_millis(50);
 /// An answer of the core up to this size is decoded by the task that receives it, and a longer one on another thread. In
 /// bytes after decompression.
 pub const SHORT_ANSWER_BYTES_MAX: usize = 16 << 10;

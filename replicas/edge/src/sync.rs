@@ -27,6 +27,7 @@ use skerry_model::request::Address;
 use skerry_model::{ClusterId, Epoch, Nonce, Origin, PluginDigest, PluginName, ShardId, Timeline};
 use tokio::sync::{Semaphore, watch};
 
+pub(crate) use self::pull::Round;
 pub(crate) use self::push::ReadyPush;
 use crate::core_client::{self, CoreClient};
 use crate::owner::{Owner, Stopped};

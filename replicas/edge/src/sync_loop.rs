@@ -19,7 +19,7 @@ use crate::core_client;
 use crate::limits;
 use crate::placement::PlacementStep;
 use crate::replica::Counts;
-use crate::sync::{Error, Exchange, ReadyPush};
+use crate::sync::{Error, Exchange, ReadyPush, Round};
 
 /// The state of the connection to the core, as shown to people.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -225,7 +225,11 @@ impl SyncLoop {
     /// One long poll, and the move or pause that the node's load calls for.
     async fn poll(&self) -> Result<(), Error> {
         let Exchange { core, clock, activity, .. } = &self.exchange;
-        let load = self.exchange.pull(limits::PULL_WAIT_MS).await?.load;
+        let Round { load, install_time, .. } = self.exchange.pull(limits::PULL_WAIT_MS).await?;
+        // While this edge writes, each answer can cost a new provisional view. The pause lets more changes share the next one.
+        if self.exchange.owner.counts().borrow().unsent > 0 {
+            sleep(install_time.min(limits::PULL_PAUSE_DURING_WRITES_MAX)).await;
+        }
         for failed in 0.. {
             match core.next_step(load, failed, Duration::from_millis(clock.counted_ms())) {
                 PlacementStep::Stay => {}

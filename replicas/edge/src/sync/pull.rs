@@ -39,6 +39,8 @@ pub(crate) struct Round {
     /// Whether an answer had news, or documents are still joining the subscription.
     has_news: bool,
     pub(crate) load: NodeLoad,
+    /// How long it took to install the last answer.
+    pub(crate) install_time: Duration,
 }
 
 struct Question {
@@ -99,7 +101,12 @@ impl Exchange {
                     let (taken, fetched) = tokio::join!(self.take(&answered, delivery), self.ask(&mut question));
                     (taken?, Some(fetched?))
                 }
-                None => (self.take(&question, delivery).await?, None),
+                None => {
+                    let began = Instant::now();
+                    let taken = self.take(&question, delivery).await?;
+                    round.install_time = began.elapsed();
+                    (taken, None)
+                }
             };
             round.has_news |= taken != PullOutcome::Nothing || is_delayed;
             delivery = match fetched {

@@ -1,17 +1,20 @@
 //! The owner of the replica: a thread, or a task in simulations and in JavaScript. It runs the queued work in groups, commits each group
 //! with one fsync, and only then answers. If the database fails, nobody knows what was stored. Then the owner answers
 //! nobody and stops the edge.
+//!
+//! A step with a plugin needs the replica twice, and a thread of its own in between. Such a thread borrows the replica while the owner
+//! is idle, because waking the owner and being woken by it would take longer than most steps.
 
 #[cfg(not(target_family = "wasm"))]
 pub(crate) mod caller;
 #[cfg_attr(target_family = "wasm", path = "owner/event_loop.rs")]
 mod executor;
+mod state;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
-use skerry_api::tasks::JoinError;
 use skerry_model::problem::{Outcome, Problem, ProblemKind};
 use skerry_model::request::Address;
 use tokio::sync::{Notify, broadcast, mpsc, oneshot, watch};
@@ -19,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::executor::Executor;
 pub(crate) use self::executor::HAS_THREADS;
+use self::state::OwnerState;
 use crate::limits;
 use crate::replica::{self, Answer, Counts, Replica, RequestError};
 
@@ -27,6 +31,12 @@ use crate::replica::{self, Answer, Counts, Replica, RequestError};
 #[error("the edge has stopped: {reason}")]
 pub struct Stopped {
     reason: String,
+}
+
+impl Stopped {
+    fn by_panic() -> Self {
+        Self { reason: "its owner panicked".to_owned() }
+    }
 }
 
 impl From<Stopped> for Problem {
@@ -57,6 +67,7 @@ enum Message {
 #[derive(Clone)]
 pub(crate) struct Owner {
     queue: mpsc::Sender<Message>,
+    state: Weak<OwnerState>,
     shared: Arc<Shared>,
 }
 
@@ -93,8 +104,10 @@ impl Owner {
             stopped: CancellationToken::new(),
             failure: OnceLock::new(),
         });
-        shared.executor.start_owner(work(replica, queued, Arc::clone(&shared)))?;
-        Ok(Self { queue, shared })
+        let owned = Arc::new(OwnerState::new(replica, queued, Arc::clone(&shared)));
+        let state = Arc::downgrade(&owned);
+        shared.executor.start_owner(owned.run())?;
+        Ok(Self { queue, state, shared })
     }
 
     /// Starts a task of the edge, also for a caller on another runtime.
@@ -102,15 +115,17 @@ impl Owner {
         self.shared.executor.spawn(task);
     }
 
-    /// Runs work that blocks and needs no replica.
-    pub(crate) async fn blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, JoinError> {
+    /// Starts a task on a thread of its own. There, [`Owner::blocking`] runs at once, and [`Owner::stage`] borrows an idle replica.
+    pub(crate) fn spawn_on_thread(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.shared.executor.spawn_on_thread(task);
+    }
+
+    /// Runs work that blocks and needs no replica. `None` after a panic, or if the runtime is stopping.
+    pub(crate) async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         self.shared.executor.blocking(work).await
     }
 
-    /// Like [`Owner::blocking`], for short reads of the database. `None` after a panic, or if the runtime is stopping.
+    /// Like [`Owner::blocking`], for short reads of the database.
     pub(crate) async fn read<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         self.shared.executor.read(read).await
     }
@@ -152,7 +167,13 @@ impl Owner {
             drop(answer.send(work(replica, &mut finishes)?));
             Ok(Box::new(|| finishes.into_iter().for_each(|finish| finish())))
         });
-        self.queue.send(Message::Work(work)).await.map_err(|_| self.stopped_error())?;
+        let left = match self.state.upgrade().filter(|_| executor::has_own_thread()) {
+            Some(state) => state.run_if_idle(work),
+            None => Some(work),
+        };
+        if let Some(work) = left {
+            self.queue.send(Message::Work(work)).await.map_err(|_| self.stopped_error())?;
+        }
         answered.await.map_err(|_| self.stopped_error())
     }
 
@@ -214,7 +235,7 @@ impl Owner {
         drop(self.queue.send(Message::Close).await);
         self.shared.stopped.cancelled().await;
         if !self.shared.executor.join_owner().await {
-            return Err(Stopped { reason: "its owner panicked".to_owned() });
+            return Err(Stopped::by_panic());
         }
         self.shared.failure.get().cloned().map_or(Ok(()), Err)
     }
@@ -242,87 +263,4 @@ pub(crate) fn work_for<T: Send + 'static>(
         Ok(finish)
     };
     (Box::new(work), answered)
-}
-
-/// Runs the owner until the edge stops.
-async fn work(replica: Replica, queued: mpsc::Receiver<Message>, shared: Arc<Shared>) {
-    // The guard cancels the token after a panic too.
-    let _stopped = shared.stopped.clone().drop_guard();
-    if let Err(error) = own(replica, queued, &shared).await {
-        let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}")).unwrap_or_default();
-        let reason = format!("{error}{cause}");
-        tracing::error!(reason, "the edge stops");
-        shared.failure.get_or_init(|| Stopped { reason });
-    }
-}
-
-async fn own(mut replica: Replica, mut queue: mpsc::Receiver<Message>, shared: &Shared) -> Result<(), replica::Error> {
-    replica.allow_stubs();
-    let (mut upkeep, mut groups) = (true, 0);
-    loop {
-        if upkeep && (queue.is_empty() && !queue.is_closed() || groups >= limits::GROUPS_BETWEEN_UPKEEP_MAX) {
-            for at in replica.take_outdated_with_plugins() {
-                shared.outdated.lock().insert(at);
-                shared.has_outdated.notify_one();
-            }
-            (upkeep, groups) = (replica.upkeep()?, 0);
-            replica.commit()?;
-            publish(&mut replica, shared);
-            if upkeep {
-                shared.executor.admit_requests().await;
-            }
-            continue;
-        }
-        let closing = match queue.recv().await {
-            Some(Message::Work(work)) => take_group(&mut replica, work, &mut queue, shared)?,
-            Some(Message::Close) | None => true,
-        };
-        if closing {
-            queue.close();
-            return replica.close();
-        }
-        (upkeep, groups) = (true, groups + 1);
-    }
-}
-
-/// Runs `first` and the work that is queued behind it, commits, and answers. Returns `true` if the edge must close.
-fn take_group(
-    replica: &mut Replica,
-    first: Work,
-    queue: &mut mpsc::Receiver<Message>,
-    shared: &Shared,
-) -> Result<bool, replica::Error> {
-    let mut finishes = vec![first(replica)?];
-    let mut closing = false;
-    while finishes.len() < limits::GROUP_COMMANDS_MAX && replica.staged_bytes() < limits::GROUP_BYTES_TARGET {
-        match queue.try_recv() {
-            Ok(Message::Work(work)) => finishes.push(work(replica)?),
-            Ok(Message::Close) => {
-                closing = true;
-                break;
-            }
-            Err(_) => break,
-        }
-    }
-    replica.commit()?;
-    publish(replica, shared);
-    finishes.into_iter().for_each(|finish| finish());
-    Ok(closing)
-}
-
-fn publish(replica: &mut Replica, shared: &Shared) {
-    // Sending fails only if nobody listens.
-    replica.take_changed().into_iter().for_each(|changed| drop(shared.changes.send(changed)));
-    let ended = replica.ended_waits();
-    shared.verdicts.send_if_modified(|published| std::mem::replace(published, ended) != ended);
-    let commits = replica.commits();
-    shared.commits.send_if_modified(|published| std::mem::replace(published, commits) != commits);
-    let copy_requests = replica.copy_requests_made();
-    shared.copy_requests.send_if_modified(|published| std::mem::replace(published, copy_requests) != copy_requests);
-    let counts = replica.counts();
-    shared.counts.send_if_modified(|published| {
-        let changed = *published != counts;
-        *published = counts;
-        changed
-    });
 }

@@ -4,14 +4,14 @@
 //!
 //! 1. The *dry run* works on a copy of the replica, on another thread. It compiles and calls the plugins, and only their
 //!    results are kept (`calls`), with the merged documents and views that it has computed.
-//! 2. The owner runs the step on the replica, with these results. If one is missing, the owner calls the plugin itself.
+//! 2. The *real run* works on the replica, with these results. If one is missing, it calls the plugin, and all other steps wait.
 //!    So a dry run only saves time, and correctness never depends on it.
 //!
 //! The results fit as long as nobody changes the step's documents between the two runs:
 //!
-//! - Steps on one document, such as writes, wait in the queue of their collection. One task for each collection takes
-//!   them in batches, in their order, and holds the collection's latch meanwhile. A transaction waits in the queue of
-//!   its first collection with a plugin, and its batch takes the latches of the others too.
+//! - Steps on one document, such as writes, wait in the queue of their collection. They run in batches, one at a time and
+//!   in their order. A batch holds the collection's latch. A transaction waits in the queue of its first collection with a
+//!   plugin, and its batch takes the latches of the others too.
 //! - Steps of the sync span collections, and run one at a time. They begin without latches. If a document that they
 //!   change was written meanwhile, they take the latch of its collection and repeat the dry run. Latches are fair, so
 //!   neither side starves.
@@ -27,11 +27,14 @@ use parking_lot::Mutex;
 use skerry_model::CollectionName;
 use skerry_model::request::{Address, WriteRequest, Written};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Dispatch;
 use tracing::subscriber::NoSubscriber;
 
 use self::calls::CallResults;
+#[cfg(test)]
+pub(crate) use self::calls::is_dry_run;
 pub(crate) use self::calls::{Memoized, evaluate_once};
 use crate::keys::DocumentId;
 use crate::limits::{DRY_RUN_STEPS_MAX, DRY_RUNS_MAX, QUEUE_COMMANDS_MAX};
@@ -54,7 +57,7 @@ type Latches = BTreeMap<CollectionName, OwnedSemaphorePermit>;
 
 #[derive(Default)]
 struct Queues {
-    /// A queue exists while its task runs.
+    /// A queue exists while a batch of it has been started.
     by_collection: BTreeMap<CollectionName, Queue>,
     latches: BTreeMap<CollectionName, Weak<Semaphore>>,
     /// The documents of all batches that have overlapped with the present dry run of the sync.
@@ -145,19 +148,50 @@ impl Scheduler {
         step: impl Fn(&mut Replica, I) -> Result<T, replica::Error> + Clone + Send + 'static,
     ) -> Result<T, Stopped> {
         let owner = &self.0.owner;
-        let turn = Arc::new(acquire(Arc::clone(&self.0.sync_latch)).await);
-        let (mut input, mut results, mut latches) = (input, CallResults::default(), Latches::new());
+        if !HAS_THREADS || self.0.reader.known().plugins().next().is_none() {
+            return owner.run(move |replica| step(replica, input)).await;
+        }
+        let turn = acquire(Arc::clone(&self.0.sync_latch)).await;
+        let cancelled = CancellationToken::new();
+        let _cancel_on_drop = cancelled.drop_guard_ref();
+        let staging = self.clone().stage_sync(turn, cancelled.clone(), documents.into(), input, step);
+        let (staged, is_staged) = oneshot::channel();
+        owner.spawn_on_thread(async { drop(staged.send(staging.await)) });
+        let answered = is_staged.await.ok().flatten().ok_or_else(|| owner.stopped_error())?;
+        answered.await.map_err(|_| owner.stopped_error())
+    }
+
+    /// The receiver gets the outcome after the commit. `None` if the edge has stopped, or if the caller has gone away: the
+    /// step must then not run, because later steps may have overtaken it.
+    async fn stage_sync<I: Clone + Send + 'static, T: Send + 'static>(
+        self,
+        _turn: OwnedSemaphorePermit,
+        cancelled: CancellationToken,
+        documents: Option<BTreeSet<DocumentId>>,
+        mut input: I,
+        step: impl Fn(&mut Replica, I) -> Result<T, replica::Error> + Clone + Send + 'static,
+    ) -> Option<oneshot::Receiver<T>> {
+        let mut results = CallResults::default();
+        let mut latches = Latches::new();
         // The documents that the last dry run has changed, and those that others have written since it began.
-        let (mut changed, mut written) = (None::<Vec<Address>>, self.watch_writes());
-        let (documents, mut dry_runs) = (Arc::new(documents.into()), 0);
+        let mut changed = None::<Vec<Address>>;
+        let mut written = self.watch_writes();
+        let documents = Arc::new(documents);
+        let mut dry_runs = 0;
         loop {
-            let (documents, real, others) = (Arc::clone(&documents), step.clone(), Arc::clone(&written));
+            let documents = Arc::clone(&documents);
+            let real = step.clone();
+            let others = Arc::clone(&written);
+            let caller = cancelled.clone();
             // A batch that waits for one of these latches has named its documents already.
             changed.iter_mut().for_each(|changed| changed.retain(|at| !latches.contains_key(&at.collection)));
-            let attempt = owner.stage(move |replica, finishes| {
+            let attempt = self.0.owner.stage(move |replica, finishes| {
+                if caller.is_cancelled() {
+                    return Ok(ControlFlow::Break(None));
+                }
                 let next = match changed {
                     _ if dry_runs == DRY_RUNS_MAX => None,
-                    None if !HAS_THREADS || !replica.may_call_plugins((*documents).as_ref()) => None,
+                    None if !replica.may_call_plugins((*documents).as_ref()) => None,
                     None => replica
                         .copy((*documents).as_ref().unwrap_or(&BTreeSet::new()))
                         .map(|copy| BeforeSync::DryRun(Box::new(copy))),
@@ -173,31 +207,31 @@ impl Scheduler {
                 }
                 let (work, answered) = owner::work_for(move |replica| real(replica, input));
                 finishes.push(results.during(|| work(replica))?);
-                Ok(ControlFlow::Break(answered))
+                Ok(ControlFlow::Break(Some(answered)))
             });
             let next;
-            (next, input, results) = match attempt.await? {
+            (next, input, results) = match attempt.await.ok()? {
                 ControlFlow::Continue(unfinished) => unfinished,
-                ControlFlow::Break(answered) => {
-                    drop((turn, latches, written));
-                    return answered.await.map_err(|_| owner.stopped_error());
-                }
+                ControlFlow::Break(answered) => return answered,
             };
             match next {
                 BeforeSync::DryRun(mut copy) => {
-                    // If the caller goes away, the next step still waits for the thread.
-                    let (step, input, turn) = (step.clone(), input.clone(), Arc::clone(&turn));
+                    let step = step.clone();
+                    let input = input.clone();
                     let dry_run = self.dry_run(results, move || {
-                        drop((step(&mut copy, input), turn));
+                        drop(step(&mut copy, input));
                         copy.changed_with_plugins()
                     });
-                    let (found, documents) = dry_run.await;
-                    (results, changed, dry_runs) = (found, Some(documents), dry_runs + 1);
+                    let documents;
+                    (results, documents) = dry_run.await;
+                    changed = Some(documents);
+                    dry_runs += 1;
                 }
                 BeforeSync::Latch(collections) => {
                     let all = std::mem::take(&mut latches).into_keys().chain(collections).collect();
                     latches = self.latch_all(all).await;
-                    (changed, written) = (None, self.watch_writes());
+                    changed = None;
+                    written = self.watch_writes();
                 }
             }
         }
@@ -243,23 +277,29 @@ impl Scheduler {
     fn push_step(&self, collection: CollectionName, step: DocumentStep) {
         let mut queues = self.0.queues.lock();
         let queue = queues.by_collection.entry(collection).or_insert_with_key(|collection| {
-            self.0.owner.spawn(self.0.tasks.track_future(self.clone().work(collection.clone())));
+            self.start_batch(collection.clone());
             Queue::default()
         });
         queue.waiting.push_back(step);
     }
 
-    /// Works on a collection's queue until it is empty.
-    async fn work(self, collection: CollectionName) {
-        loop {
-            let _latch = acquire(self.latch(&collection)).await;
-            let Some(steps) = self.0.queues.lock().next_batch(&collection) else { return };
-            let mut others = self.with_plugins(steps.iter().flat_map(|step| &step.documents));
-            others.retain(|other| *other > collection);
-            let _others = self.latch_all(others).await;
-            // If the edge has stopped, the dropped steps tell their callers.
-            drop(self.run_batch(steps).await);
-            self.0.queues.lock().by_collection.entry(collection.clone()).and_modify(|queue| queue.running.clear());
+    fn start_batch(&self, collection: CollectionName) {
+        self.0.owner.spawn_on_thread(self.0.tasks.track_future(self.clone().take_batch(collection)));
+    }
+
+    /// Runs one batch of a collection's queue. The next one waits for a thread again, so that busy collections take turns.
+    async fn take_batch(self, collection: CollectionName) {
+        let latch = acquire(self.latch(&collection)).await;
+        let steps = self.0.queues.lock().begin_batch(&collection);
+        let mut others = self.with_plugins(steps.iter().flat_map(|step| &step.documents));
+        others.retain(|other| *other > collection);
+        let other_latches = self.latch_all(others).await;
+        // If the edge has stopped, the dropped steps tell their callers.
+        drop(self.run_batch(steps).await);
+        let has_more = self.0.queues.lock().end_batch(&collection);
+        drop((latch, other_latches));
+        if has_more {
+            self.start_batch(collection);
         }
     }
 
@@ -363,9 +403,8 @@ enum BeforeSync {
 }
 
 impl Queues {
-    /// Removes the queue if it is empty.
-    fn next_batch(&mut self, collection: &CollectionName) -> Option<Vec<DocumentStep>> {
-        let mut queue = self.by_collection.remove(collection).filter(|queue| !queue.waiting.is_empty())?;
+    fn begin_batch(&mut self, collection: &CollectionName) -> Vec<DocumentStep> {
+        let queue = self.by_collection.get_mut(collection).expect("only the end of a batch removes its queue");
         let mut steps = Vec::new();
         while queue.running.len() < DRY_RUN_STEPS_MAX
             && let Some(step) = queue.waiting.pop_front()
@@ -376,8 +415,17 @@ impl Queues {
         if let Some(written) = self.written.upgrade() {
             written.lock().extend(queue.running.iter().cloned());
         }
-        self.by_collection.insert(collection.clone(), queue);
-        Some(steps)
+        steps
+    }
+
+    /// Returns whether further steps wait. Otherwise it removes the queue.
+    fn end_batch(&mut self, collection: &CollectionName) -> bool {
+        let Some(queue) = self.by_collection.get_mut(collection).filter(|queue| !queue.waiting.is_empty()) else {
+            self.by_collection.remove(collection);
+            return false;
+        };
+        queue.running.clear();
+        true
     }
 }
 

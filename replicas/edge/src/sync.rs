@@ -422,10 +422,10 @@ impl Exchange {
             is_resolver.or_else(|_| resolvers.merge_policy(digest, &component).map(drop))
         });
         match compiling.await {
-            Ok(Ok(_compiled)) => {}
+            Some(Ok(_compiled)) => {}
             // The plugin is stored nevertheless. Views use the fallback until a version compiles.
-            Ok(Err(reason)) => tracing::error!(%digest, reason, "a plugin cannot be used at this edge"),
-            Err(_stopping) => return Ok(Err("the edge is stopping".to_owned())),
+            Some(Err(reason)) => tracing::error!(%digest, reason, "a plugin cannot be used at this edge"),
+            None => return Ok(Err("the edge is stopping".to_owned())),
         }
         self.keep_component(digest, component).await
     }

@@ -219,7 +219,7 @@ impl Files {
     async fn write(&self, blob: Nonce, part: usize, bytes: &Bytes) -> Answer<()> {
         // The database needs the last free space, and files fill a disk faster than the edge measures it.
         let disk = Arc::clone(&self.edge.disk);
-        self.edge.owner.blocking(move || disk.look()).await.map_err(|_| self.edge.owner.not_queued())?;
+        self.edge.owner.blocking(move || disk.look()).await.ok_or_else(|| self.edge.owner.not_queued())?;
         self.edge.disk.check().map_err(|shortage| {
             Problem::new(ProblemKind::DiskFull, format!("files are refused, because {shortage}"))
         })?;

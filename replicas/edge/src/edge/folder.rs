@@ -87,7 +87,7 @@ async fn watch_disk(disk: Arc<DiskMonitor>, owner: Owner) {
         loop {
             tokio::time::sleep(DISK_LOOK_INTERVAL).await;
             let looking = Arc::clone(&disk);
-            if owner.blocking(move || looking.look()).await.is_err() {
+            if owner.blocking(move || looking.look()).await.is_none() {
                 return;
             }
         }

@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
-use skerry_api::tasks::{JoinError, sleep, spawn};
+use skerry_api::tasks::{sleep, spawn};
 
 use super::RunsOn;
 
 pub(crate) const HAS_THREADS: bool = false;
+
+pub(super) const fn has_own_thread() -> bool {
+    false
+}
 
 pub(super) struct Executor(RunsOn);
 
@@ -32,8 +36,12 @@ impl Executor {
         spawn(task);
     }
 
-    pub(super) async fn blocking<T>(&self, work: impl FnOnce() -> T) -> Result<T, JoinError> {
-        Ok(work())
+    pub(super) fn spawn_on_thread(&self, task: impl Future<Output = ()> + 'static) {
+        spawn(task);
+    }
+
+    pub(super) async fn blocking<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
+        Some(work())
     }
 
     pub(super) async fn read<T>(&self, read: impl FnOnce() -> T) -> Option<T> {

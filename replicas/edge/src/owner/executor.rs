@@ -7,11 +7,20 @@ use std::thread::JoinHandle;
 use parking_lot::Mutex;
 use skerry_store::Readers;
 use tokio::runtime;
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::task::spawn_blocking;
 
 use super::{RunsOn, caller};
 
 pub(crate) const HAS_THREADS: bool = true;
+
+tokio::task_local! {
+    /// Set only in a task of [`Executor::spawn_on_thread`].
+    static OWN_THREAD: ();
+}
+
+pub(super) fn has_own_thread() -> bool {
+    OWN_THREAD.try_with(|()| ()).is_ok()
+}
 
 pub(super) struct Executor {
     runs: RunsOn,
@@ -47,13 +56,21 @@ impl Executor {
         self.runtime.spawn(task);
     }
 
-    pub(super) async fn blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, JoinError> {
+    pub(super) fn spawn_on_thread(&self, task: impl Future<Output = ()> + Send + 'static) {
         match self.runs {
-            RunsOn::InThread => spawn_blocking(work).await,
-            RunsOn::InTask => Ok(work()),
+            RunsOn::InThread => {
+                let runtime = self.runtime.clone();
+                self.runtime.spawn_blocking(move || runtime.block_on(OWN_THREAD.scope((), task)));
+            }
+            RunsOn::InTask => self.spawn(task),
+        }
+    }
+
+    pub(super) async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        match self.runs {
+            RunsOn::InThread if has_own_thread() => catch_unwind(AssertUnwindSafe(work)).ok(),
+            RunsOn::InThread => spawn_blocking(work).await.ok(),
+            RunsOn::InTask => Some(work()),
         }
     }
 

@@ -106,7 +106,7 @@ impl ClusterView {
     }
 
     /// The versions that policies and write rules name.
-    pub(super) fn plugins(&self) -> impl Iterator<Item = (&PluginName, PluginDigest)> {
+    pub(crate) fn plugins(&self) -> impl Iterator<Item = (&PluginName, PluginDigest)> {
         let of_policies = self.collections().filter_map(|collection| match &collection.policy {
             Policy::Plugin { name, .. } => Some((name, collection.plugin?)),
             Policy::Strict | Policy::Lww | Policy::Json | Policy::Counter | Policy::Set => None,

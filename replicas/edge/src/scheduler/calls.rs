@@ -65,6 +65,11 @@ impl CallResults {
     }
 }
 
+#[cfg(test)]
+pub(crate) fn is_dry_run() -> bool {
+    RESULTS.with_borrow(|known| known.as_ref().is_some_and(|known| known.is_dry_run))
+}
+
 /// Runs `evaluate`, unless a dry run of this step has done so with the same `input`, which must determine the result.
 pub(crate) fn evaluate_once<T: Clone + Send + 'static, E>(
     input: &impl Serialize,

@@ -13,6 +13,7 @@ use skerry_model::transaction::{Action, Transaction};
 
 use super::*;
 use crate::replica::Resolvers;
+use crate::scheduler::is_dry_run;
 use crate::wire::{HttpWire, NativeClient};
 
 const LONG: Duration = Duration::from_secs(30);
@@ -59,7 +60,7 @@ impl Plugin {
     }
 
     fn run(&self) {
-        assert_ne!(std::thread::current().name(), Some("skerry-edge"), "the owner has called a plugin");
+        assert!(is_dry_run(), "a step on the real replica has called a plugin");
         self.calls.pass();
     }
 }
@@ -299,4 +300,45 @@ async fn others_write_while_a_transaction_waits_for_its_plugins() {
     assert_eq!(shop.view("items/rope").await, json!({"n": 320, "z": 1}));
     let [first, second]: [[u64; 3]; 2] = serde_json::from_value(shop.view("lists/7").await["list"].take()).unwrap();
     assert!((first[0], second[0]) == (7, 100) && first[1] < second[1], "{first:?} {second:?}");
+}
+
+/// Otherwise it could run after the steps of the next connection.
+#[tokio::test]
+async fn a_step_of_the_sync_is_dropped_with_its_caller() {
+    let shop = Shop::open().await;
+    shop.write_on_both_sides().await;
+    shop.sum.calls.set_closed(true);
+    tokio::select! {
+        () = shop.pull() => panic!("the pull has not waited for the plugin"),
+        () = shop.sum.calls.is_reached() => {}
+    }
+    shop.sum.calls.set_closed(false);
+    shop.edge.exchange.scheduler.sync(None, (), |_, ()| Ok(())).await.unwrap();
+    assert_eq!(shop.view("items/rope").await, json!({"n": 20}));
+    shop.pull().await;
+    assert_eq!(shop.view("items/rope").await, json!({"n": 320}));
+}
+
+/// Whether the real run of a step is on another thread than the owner's. It is not while the owner has other work.
+fn is_borrowed() -> bool {
+    !is_dry_run() && std::thread::current().name() != Some("skerry-edge")
+}
+
+#[tokio::test]
+async fn a_step_with_a_plugin_borrows_the_idle_replica() {
+    let shop = Shop::open().await;
+    let step = async || shop.edge.exchange.scheduler.answer(at("rope"), |_, _| Ok(is_borrowed())).await.unwrap();
+    until("a step without the owner", step).await;
+}
+
+#[tokio::test]
+async fn a_panic_in_a_borrowed_replica_stops_the_edge() {
+    let shop = Shop::open().await;
+    let panic = |_: &mut Replica, _: &Address| {
+        assert!(!is_borrowed(), "this test panics on purpose");
+        Ok(())
+    };
+    until("the panic", async || shop.edge.exchange.scheduler.answer(at("rope"), panic).await.is_err()).await;
+    shop.edge.write("notes/a".parse().unwrap(), Write::Put(object(json!({"n": 1})))).await.unwrap_err();
+    assert_eq!(shop.edge.close().await.unwrap_err().to_string(), "the edge has stopped: its owner panicked");
 }

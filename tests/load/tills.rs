@@ -1,15 +1,23 @@
-//! Measures whether a sale gets slower as the history of its article grows. All tills are online and sell the same article.
+//! Measures what a sale costs under the resolver `stock`: beside the policy `counter`, and as the history of its article grows. All
+//! tills are online and sell the same article.
 
 use std::time::Instant;
 
 use skerry_tests::processes::{Binaries, Cluster, Edge};
 use skerry_tests::tills::{Till, sync_all};
 
+use super::processor;
+use super::time::median;
+
 const FIRST: i64 = 1_000_000;
 /// The sales between two readings of the clock. They are a whole number of bursts for each till.
 const BATCH: u32 = 1_020;
 const BATCHES: u32 = 10;
 const BURST: u32 = 17;
+const COMPARED_TILLS: u32 = 3;
+/// For each till, in each round.
+const COMPARED_SALES: u32 = 400;
+const COMPARED_ROUNDS: usize = 5;
 
 /// The edges get the lowest priority, which they inherit from a thread. Otherwise they would take the processor from the core
 /// node, which in real life has its own.
@@ -63,4 +71,75 @@ fn measure_sales_of_one_article() {
             mean / times[0]
         );
     }
+}
+
+/// The processor milliseconds of the core and all edges for one sale. Each till reads the article before it sells.
+fn processor_time_of_a_sale(policy: Policy) -> f64 {
+    let cluster = Cluster::start(Binaries::release(), 1, 1);
+    cluster.cli(&["plugin", "deploy", "stock"]).unwrap();
+    cluster.cli(&["collection", "create", "items", "--policy", policy.name()]).unwrap();
+    let core = Till::new(&cluster.url(0), "items");
+    match policy {
+        Policy::Counter => core.increment("rope", FIRST),
+        Policy::Stock => core.stock_up("rope", FIRST),
+    }
+    let mut edges: Vec<_> =
+        (0..COMPARED_TILLS).map(|number| Edge::start(&cluster, &format!("till-{number}"))).collect();
+    let tills: Vec<_> = edges.iter().map(|edge| Till::new(&edge.url(), "items")).collect();
+    sync_all(&tills);
+    let processes: Vec<_> = edges.iter_mut().map(|edge| edge.process().id()).chain([cluster.process_id(0)]).collect();
+    let before = processor::used_by(&processes);
+    std::thread::scope(|scope| {
+        for till in &tills {
+            scope.spawn(move || (0..COMPARED_SALES).for_each(|_| policy.sell(till)));
+        }
+    });
+    sync_all(&tills);
+    let used = processor::used_by(&processes) - before;
+    let sales = COMPARED_TILLS * COMPARED_SALES;
+    assert_eq!(policy.remaining(&core), FIRST - i64::from(sales));
+    used.as_secs_f64() * 1_000.0 / f64::from(sales)
+}
+
+#[derive(Clone, Copy)]
+enum Policy {
+    Counter,
+    Stock,
+}
+
+impl Policy {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Counter => "counter",
+            Self::Stock => "plugin:stock",
+        }
+    }
+
+    fn sell(self, till: &Till) {
+        match self {
+            Self::Counter => {
+                assert!(till.counter("rope") > 0);
+                till.increment("rope", -1);
+            }
+            Self::Stock => till.sell("rope", 1),
+        }
+    }
+
+    fn remaining(self, till: &Till) -> i64 {
+        match self {
+            Self::Counter => till.counter("rope"),
+            Self::Stock => till.stock("rope"),
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs a release build and an idle machine: cargo xtask load tills"]
+fn measure_a_sale_beside_a_counter() {
+    let rounds = [(); COMPARED_ROUNDS].map(|()| [Policy::Stock, Policy::Counter].map(processor_time_of_a_sale));
+    let [stock, counter] = [0, 1].map(|side| median(rounds.iter().map(|round| round[side]).collect()));
+    println!(
+        "{COMPARED_TILLS} tills, processor time of a sale: stock {stock:.1} ms, counter {counter:.1} ms, ratio {:.2}",
+        stock / counter
+    );
 }

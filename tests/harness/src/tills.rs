@@ -1,4 +1,4 @@
-//! Tills that sell articles over HTTP, under the resolver `stock`.
+//! Tills that sell articles over HTTP, under the resolver `stock` or the policy `counter`.
 
 use std::time::Duration;
 
@@ -51,6 +51,18 @@ impl Till {
                 return assert_eq!(status, 200);
             }
         }
+    }
+
+    /// Changes an article of the policy `counter`.
+    pub fn increment(&self, article: &str, by: i64) {
+        let request = self.client.post(format!("{}/{article}/operations", self.url)).json(&json!({ "inc": by }));
+        let answer = self.runtime.block_on(async { request.send().await?.error_for_status() });
+        answer.expect("the counter is changed");
+    }
+
+    #[must_use]
+    pub fn counter(&self, article: &str) -> i64 {
+        number(&self.read(article).1, "value")
     }
 
     /// What remains, less what was oversold.

@@ -16,7 +16,7 @@ use skerry_host::membership::MembershipService;
 use skerry_host::shard::format::Format;
 use skerry_model::document::View;
 use skerry_model::request::Address;
-use skerry_model::{CollectionName, Nonce, Origin, Timeline};
+use skerry_model::{CollectionId, CollectionName, Nonce, Origin, Timeline};
 
 use super::super::super::faults::Counts;
 use super::super::super::features::{Feature, Features, Meetings, Touches};
@@ -60,6 +60,10 @@ pub(in crate::simulation) struct Books {
     pub(super) keys: BTreeSet<String>,
     /// How often the operator has begun to delete the collection.
     pub(super) collection_deletions: u32,
+    /// For each collection of the jobs, the first write after its creation. Without links, a later collection has a higher id.
+    pub(super) first_writes: BTreeMap<CollectionId, Mark>,
+    /// The writes since the creation of a collection that a restored core does not have.
+    pub(super) of_lost_collection: BTreeSet<Mark>,
     /// Whether linking again could refuse because a collection was deleted.
     pub(in crate::simulation) keeps_collection: bool,
     /// Whether a core is lost, and the ledger does not know yet what has survived.

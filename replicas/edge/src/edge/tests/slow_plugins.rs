@@ -294,9 +294,12 @@ async fn others_write_while_a_transaction_waits_for_its_plugins() {
     let appends = (0..100).map(|number| (format!("lists/{number}").parse().unwrap(), Write::Operation(json!(number))));
     let writes = appends.chain([(at("rope"), Write::Patch(json!({"z": 1})))]);
     let transaction = Transaction::new(writes.map(|(at, write)| (at, Action::Write(write.into()))).collect()).unwrap();
-    let slow =
-        async { tokio::join!(biased; shop.edge.transact(transaction, None), shop.append("lists/7", 100)).0.unwrap() };
-    Box::pin(shop.write_beside(&[&shop.lists.calls], slow)).await;
+    shop.lists.calls.set_closed(true);
+    let meanwhile = async {
+        shop.lists.calls.is_reached().await;
+        shop.write_beside(&[&shop.lists.calls], shop.append("lists/7", 100)).await;
+    };
+    tokio::join!(shop.edge.transact(transaction, None), Box::pin(meanwhile)).0.unwrap();
     assert_eq!(shop.view("items/rope").await, json!({"n": 320, "z": 1}));
     let [first, second]: [[u64; 3]; 2] = serde_json::from_value(shop.view("lists/7").await["list"].take()).unwrap();
     assert!((first[0], second[0]) == (7, 100) && first[1] < second[1], "{first:?} {second:?}");

@@ -1,6 +1,7 @@
 //! Each oracle of the ledger accepts a right history, and finds a wrong one.
 
 use serde_json::{Value, json};
+use skerry_model::CollectionId;
 
 use super::super::excuse::Excuse;
 use super::super::ledger::Witness;
@@ -121,6 +122,23 @@ fn a_deleted_collection_has_no_later_write() {
     assert!(story.ledger.is_of_deleted_collection(JOB, &[earlier]));
     assert!(!story.ledger.is_of_deleted_collection(JOB, &[earlier, later]));
     assert!(!story.ledger.is_of_deleted_collection("other", &[]));
+}
+
+#[test]
+fn a_lost_collection_has_no_write_of_a_device_that_had_not_heard_of_it() {
+    let mut story = Story::new();
+    let [informed, uninformed] = [2, 1].map(|id| {
+        let (mark, _) = story.write(Witness::Edge, Intent::default());
+        story.ledger.write(mark).collection = Some(CollectionId::new(id));
+        mark
+    });
+    story.ledger.lose_collections_after(Some(CollectionId::new(2)));
+    assert!(!story.ledger.is_of_lost_collection(&[informed]));
+    story.ledger.lose_collections_after(Some(CollectionId::new(1)));
+    assert!(story.ledger.is_of_lost_collection(&[informed]));
+    assert!(!story.ledger.is_of_lost_collection(&[uninformed]));
+    assert!(!story.ledger.is_of_lost_collection(&[informed, uninformed]));
+    assert!(!story.ledger.is_of_lost_collection(&[]));
 }
 
 #[test]

@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use skerry_model::CollectionId;
+
 use super::super::excuse::Excuse;
 use super::super::ledger::Witness;
 use super::super::loss::Loss;
@@ -46,6 +48,10 @@ pub(crate) struct WriteEntry {
     may_be_discarded: bool,
     /// Whether it was meant for a collection of the jobs that is deleted by now.
     pub(crate) is_of_deleted_collection: bool,
+    /// The collection of the jobs that its device had been told about.
+    pub(crate) collection: Option<CollectionId>,
+    /// Whether a core was restored to a time before that collection.
+    is_of_lost_collection: bool,
     /// Whether it has arrived in a conflict of a deleted job, which no read shows. It must still be there at rest.
     pub(crate) has_met_delete: bool,
     /// Whether it has arrived only because the author of another write saw it.
@@ -127,6 +133,18 @@ impl JobLedger {
     pub(crate) fn is_of_deleted_collection(&self, job: &str, marks: &[Mark]) -> bool {
         self.writes.iter().any(|write| write.is_of_deleted_collection && write.intent.job == job)
             && marks.iter().all(|mark| self.writes[*mark as usize].is_of_deleted_collection)
+    }
+
+    /// Notes the newest collection of the jobs that a restored core has. Only without links has a later collection a higher id.
+    pub(crate) fn lose_collections_after(&mut self, remaining: Option<CollectionId>) {
+        for write in &mut self.writes {
+            write.is_of_lost_collection |= !self.is_linked && write.collection > remaining;
+        }
+    }
+
+    /// Whether there are marks, and all of them were meant for a collection that a restored core lacks.
+    pub(crate) fn is_of_lost_collection(&self, marks: &[Mark]) -> bool {
+        !marks.is_empty() && marks.iter().all(|mark| self.writes[*mark as usize].is_of_lost_collection)
     }
 
     /// Whether a device that showed no job has made one of these writes.

@@ -60,10 +60,8 @@ pub(in crate::simulation) struct Books {
     pub(super) keys: BTreeSet<String>,
     /// How often the operator has begun to delete the collection.
     pub(super) collection_deletions: u32,
-    /// For each collection of the jobs, the first write after its creation. Without links, a later collection has a higher id.
-    pub(super) first_writes: BTreeMap<CollectionId, Mark>,
-    /// The writes since the creation of a collection that a restored core does not have.
-    pub(super) of_lost_collection: BTreeSet<Mark>,
+    /// The collection of the jobs in the last catalog that was sent to each device.
+    pub(super) sent_collections: BTreeMap<String, Option<CollectionId>>,
     /// Whether linking again could refuse because a collection was deleted.
     pub(in crate::simulation) keeps_collection: bool,
     /// Whether a core is lost, and the ledger does not know yet what has survived.

@@ -448,7 +448,7 @@ fn may_stay(company: &Company, device: &str, work: &[StrandedChange]) -> bool {
             || books.ledger.may_be_erased(key)
             || change.refusal.kind == ERASED
             || books.ledger.is_of_deleted_collection(key, &marks)
-            || (!marks.is_empty() && marks.iter().all(|mark| books.of_lost_collection.contains(mark)))
+            || books.ledger.is_of_lost_collection(&marks)
             || is_elsewhere
             || (books.ledger.losses > 0 && is_in_doubt)
             // A device that has got no answer to its request for a move cannot tell that request from one of a copy.

@@ -77,6 +77,7 @@ const TASKS: [(u32, Feature, Task); 20] = [
 /// One task of a technician.
 struct Visit {
     edge: Edge,
+    device: String,
     name: String,
     company: Company,
     random: StdRng,
@@ -94,7 +95,8 @@ struct Shown {
 pub(super) fn work(device: &EdgeMachine, company: &Company, seed: u64) {
     let Some(edge) = device.edge().cloned() else { return };
     let name = company.technician(device.replica.as_str()).name;
-    let visit = Visit { edge, name, company: company.clone(), random: StdRng::seed_from_u64(seed) };
+    let random = StdRng::seed_from_u64(seed);
+    let visit = Visit { edge, device: device.replica.to_string(), name, company: company.clone(), random };
     device.spawn(visit.run());
 }
 
@@ -179,8 +181,14 @@ impl Visit {
     fn acknowledge(&self, mark: Mark, is_stored: bool) -> bool {
         if is_stored {
             self.company.books().ledger.write(mark).witness = Some(Witness::Edge);
+            self.note_collection(mark);
         }
         is_stored
+    }
+
+    fn note_collection(&self, mark: Mark) {
+        let books = &mut *self.company.books();
+        books.ledger.write(mark).collection = books.sent_collections.get(&self.device).copied().flatten();
     }
 
     /// With `has_key`, the transaction also reads another job, and is sent twice.
@@ -320,6 +328,7 @@ impl Visit {
         for mark in self.marks_with_members(entry).await {
             let job = self.company.books().ledger.write(mark).intent.job.clone();
             let lacks_job = self.lacks_job(&job);
+            self.note_collection(mark);
             let ledger = &mut self.company.books().ledger;
             let has_met_loss = ledger.has_met_loss(mark);
             let write = ledger.write(mark);

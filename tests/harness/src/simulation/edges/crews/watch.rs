@@ -87,10 +87,6 @@ impl ShardWatch {
             if std::mem::replace(&mut self.collection, present).is_some() {
                 company.books().ledger.note_deleted_collection();
             }
-            if let Some(id) = present {
-                let books = &mut *company.books();
-                books.first_writes.entry(id).or_insert(books.ledger.next_mark());
-            }
         }
         self.follow_jobs(node, shard, checks, company);
         self.is_before_upgrade = catalog.format < Format::newest();
@@ -285,7 +281,6 @@ impl World {
             books.greeted.clear();
         }
         let nodes = Vec::from_iter(self.nodes());
-        note_lost_collections(&nodes, company);
         let jobs = Vec::from_iter(company.keys().iter().map(|key| address(JOBS, key)));
         let ledger = &mut company.books().ledger;
         let has_hour = |counter: &&String| nodes.iter().any(|node| !content(node, &address(HOURS, counter)).is_null());
@@ -294,6 +289,8 @@ impl World {
             hours: ledger.counters().filter(has_hour).cloned().collect(),
         };
         ledger.lose(loss, losers, &survivors);
+        let id_at = |node: &Node| node.catalog_shard().state.catalog().collection(&collection(JOBS)).map(|it| it.id);
+        ledger.lose_collections_after(nodes.iter().filter_map(id_at).max());
         for ((job, name), file) in &mut ledger.files {
             let is_kept = nodes.iter().any(|node| has_file(node, &address(JOBS, job), name));
             file.is_lost |= file.witness.is_some_and(|witness| losers.contains(&witness)) && !is_kept;
@@ -314,17 +311,6 @@ impl World {
                 );
             }
         }
-    }
-}
-
-/// Notes the writes to the collections of the jobs that are newer than the one at the remaining nodes.
-fn note_lost_collections(nodes: &[Node], company: &Company) {
-    let id_at = |node: &Node| node.catalog_shard().state.catalog().collection(&collection(JOBS)).map(|it| it.id);
-    let remaining = nodes.iter().filter_map(id_at).max();
-    let books = &mut *company.books();
-    let lost = books.first_writes.extract_if(.., |id, _| Some(*id) > remaining);
-    if let Some(first) = lost.map(|(_, first)| first).min().filter(|_| !books.ledger.is_linked) {
-        books.of_lost_collection.extend(first..books.ledger.next_mark());
     }
 }
 

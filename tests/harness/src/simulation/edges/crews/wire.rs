@@ -7,7 +7,7 @@ use skerry_api::attachments::{FileCall, FileReply, FileRequest};
 use skerry_channel::call::SyncCall;
 use skerry_channel::envelope::RequestEnvelope;
 use skerry_channel::frame;
-use skerry_channel::message::{Answer, Request};
+use skerry_channel::message::{Answer, Catalog, Request};
 use skerry_host::api::Services;
 use skerry_model::problem::{Problem, ProblemKind};
 use skerry_model::{Origin, Timeline, cbor};
@@ -48,15 +48,20 @@ pub(super) async fn answer(
     let timeline = pull.and_then(|pull| pull.cursors.first()).map(|cursor| cursor.timeline);
     // A pull that began before a loss brings no news of it.
     let has_greeted = puller.as_ref().is_some_and(|device| company.books().greeted.contains(device.as_str()));
-    if let Some(Request::Hello(hello)) = call.base() {
-        company.books().greeted.insert(hello.replica.to_string());
-    }
+    let greeter = if let Some(Request::Hello(hello)) = call.base() { Some(hello.replica.clone()) } else { None };
+    company.books().greeted.extend(greeter.as_ref().map(Origin::to_string));
     // A simulated node reads and answers without a pause, unless it stores a fold.
     let (answer, _) = tokio::task::unconstrained(services.sync.reply(Box::new(call), &sender)).await?.into_whole();
     if memmem::find(&cbor::encode(&answer), SECRET.as_bytes()).is_some() {
         company.findings.fail(format!("{technician:?} has heard of a secret job"));
     }
+    if let (Answer::Welcome(welcome), Some(device)) = (&answer.message, greeter) {
+        note_catalog(&device, &welcome.catalog, &company);
+    }
     if let (Answer::Pulled(pulled), Some(device)) = (&answer.message, puller) {
+        if let Some(catalog) = &pulled.catalog {
+            note_catalog(&device, catalog, &company);
+        }
         if has_greeted {
             note_pull(&device, &company);
         }
@@ -88,6 +93,11 @@ async fn transfer(services: &Services, call: FileCall, technician: &Technician, 
         company.books().ledger.judge_download(file.at.key.as_str(), &file.name.to_string(), &technician.name);
     }
     FileReply::encode(&reply)
+}
+
+fn note_catalog(device: &Origin, catalog: &Catalog, company: &Company) {
+    let jobs = catalog.collections.iter().find(|collection| collection.name.as_str() == JOBS);
+    company.books().sent_collections.insert(device.to_string(), jobs.map(|jobs| jobs.id));
 }
 
 fn note_pull(device: &Origin, company: &Company) {

@@ -19,13 +19,36 @@ const COMPARED_TILLS: u32 = 3;
 const COMPARED_SALES: u32 = 400;
 const COMPARED_ROUNDS: usize = 5;
 
+/// A core with an article in stock, and a client of it.
+fn open_shop(policy: Policy) -> (Cluster, Till) {
+    let cluster = Cluster::start(Binaries::release(), 1, 1);
+    cluster.cli(&["plugin", "deploy", "stock"]).unwrap();
+    cluster.cli(&["collection", "create", "items", "--policy", policy.name()]).unwrap();
+    let core = Till::new(&cluster.url(0), "items");
+    match policy {
+        Policy::Counter => core.increment("rope", FIRST),
+        Policy::Stock => core.stock_up("rope", FIRST),
+    }
+    (cluster, core)
+}
+
+fn start_edges(cluster: &Cluster, count: u32) -> Vec<Edge> {
+    (0..count).map(|number| Edge::start(cluster, &format!("till-{number}"))).collect()
+}
+
+fn synced_tills(edges: &[Edge]) -> Vec<Till> {
+    let tills: Vec<_> = edges.iter().map(|edge| Till::new(&edge.url(), "items")).collect();
+    sync_all(&tills);
+    tills
+}
+
 /// The edges get the lowest priority, which they inherit from a thread. Otherwise they would take the processor from the core
 /// node, which in real life has its own.
-fn start_edges(cluster: &Cluster, count: u32) -> Vec<Edge> {
+fn start_edges_in_background(cluster: &Cluster, count: u32) -> Vec<Edge> {
     let start = || {
         #[cfg(target_os = "linux")]
         rustix::process::setpriority_process(None, 19).unwrap();
-        (0..count).map(|number| Edge::start(cluster, &format!("till-{number}"))).collect()
+        start_edges(cluster, count)
     };
     std::thread::scope(|scope| scope.spawn(start).join().unwrap())
 }
@@ -33,14 +56,9 @@ fn start_edges(cluster: &Cluster, count: u32) -> Vec<Edge> {
 /// The milliseconds per sale in each batch, and the stock at the end. All tills work at once, and sync in the
 /// background. After [`BURST`] sales, a till waits for the sync.
 fn measure(count: u32) -> (Vec<f64>, i64) {
-    let cluster = Cluster::start(Binaries::release(), 1, 1);
-    cluster.cli(&["plugin", "deploy", "stock"]).unwrap();
-    cluster.cli(&["collection", "create", "items", "--policy", "plugin:stock"]).unwrap();
-    let core = Till::new(&cluster.url(0), "items");
-    core.stock_up("rope", FIRST);
-    let edges = start_edges(&cluster, count);
-    let tills: Vec<_> = edges.iter().map(|edge| Till::new(&edge.url(), "items")).collect();
-    sync_all(&tills);
+    let (cluster, core) = open_shop(Policy::Stock);
+    let edges = start_edges_in_background(&cluster, count);
+    let tills = synced_tills(&edges);
     let batch = |number| {
         let began = Instant::now();
         std::thread::scope(|scope| {
@@ -75,18 +93,9 @@ fn measure_sales_of_one_article() {
 
 /// The processor milliseconds of the core and all edges for one sale. Each till reads the article before it sells.
 fn processor_time_of_a_sale(policy: Policy) -> f64 {
-    let cluster = Cluster::start(Binaries::release(), 1, 1);
-    cluster.cli(&["plugin", "deploy", "stock"]).unwrap();
-    cluster.cli(&["collection", "create", "items", "--policy", policy.name()]).unwrap();
-    let core = Till::new(&cluster.url(0), "items");
-    match policy {
-        Policy::Counter => core.increment("rope", FIRST),
-        Policy::Stock => core.stock_up("rope", FIRST),
-    }
-    let mut edges: Vec<_> =
-        (0..COMPARED_TILLS).map(|number| Edge::start(&cluster, &format!("till-{number}"))).collect();
-    let tills: Vec<_> = edges.iter().map(|edge| Till::new(&edge.url(), "items")).collect();
-    sync_all(&tills);
+    let (cluster, core) = open_shop(policy);
+    let mut edges = start_edges(&cluster, COMPARED_TILLS);
+    let tills = synced_tills(&edges);
     let processes: Vec<_> = edges.iter_mut().map(|edge| edge.process().id()).chain([cluster.process_id(0)]).collect();
     let before = processor::used_by(&processes);
     std::thread::scope(|scope| {

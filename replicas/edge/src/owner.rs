@@ -2,8 +2,8 @@
 //! with one fsync, and only then answers. If the database fails, nobody knows what was stored. Then the owner answers
 //! nobody and stops the edge.
 //!
-//! A step with a plugin needs the replica twice, and a thread of its own in between. Such a thread borrows the replica while the owner
-//! is idle, because waking the owner and being woken by it would take longer than most steps.
+//! A step that calls a plugin runs on a thread of the scheduler. It needs the replica to prepare its dry run, and again for its real
+//! run. If the owner is idle, that thread borrows the replica, because two thread switches would take longer than most steps.
 
 #[cfg(not(target_family = "wasm"))]
 pub(crate) mod caller;

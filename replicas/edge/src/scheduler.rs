@@ -57,7 +57,7 @@ type Latches = BTreeMap<CollectionName, OwnedSemaphorePermit>;
 
 #[derive(Default)]
 struct Queues {
-    /// A queue exists while a batch of it has been started.
+    /// A collection has a queue from its first step until a batch ends and no further step waits.
     by_collection: BTreeMap<CollectionName, Queue>,
     latches: BTreeMap<CollectionName, Weak<Semaphore>>,
     /// The documents of all batches that have overlapped with the present dry run of the sync.

@@ -305,7 +305,7 @@ async fn others_write_while_a_transaction_waits_for_its_plugins() {
     assert!((first[0], second[0]) == (7, 100) && first[1] < second[1], "{first:?} {second:?}");
 }
 
-/// Otherwise it could run after the steps of the next connection.
+/// A step of a closed connection must not run after the steps of the next connection.
 #[tokio::test]
 async fn a_step_of_the_sync_is_dropped_with_its_caller() {
     let shop = Shop::open().await;

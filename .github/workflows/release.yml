@@ -67,6 +67,7 @@ jobs:
             target/packages/*.tar.gz
             target/packages/*.tgz
             target/packages/*.crate
+            target/packages/*.debug
             target/packages/SHA256SUMS
 
   # The library needs the glibc of its builder, so this job has an older system.
@@ -97,7 +98,7 @@ jobs:
           replicas/python/build
           replicas/kotlin/build
           mkdir packages
-          cp replicas/python/dist/*.whl packages
+          cp replicas/python/dist/*.{whl,debug} packages
           cp replicas/kotlin/dist/skerry.jar "packages/skerry-${GITHUB_REF_NAME#v}-linux-$ARCH.jar"
       - uses: actions/upload-artifact@v4
         with:
@@ -140,11 +141,11 @@ jobs:
           done
           # The files that do not depend on the architecture come from x86-64.
           mkdir packages
-          cp x86_64/*.{tar.gz,tgz,crate} packages
+          cp x86_64/*.{tar.gz,tgz,crate,debug} aarch64/*.debug packages
           cp "aarch64/skerry-$version-aarch64-linux.tar.gz" "aarch64/skerry-linux-arm64-$version.tgz" packages
           cp libraries-*/* packages
           cd packages
-          sha256sum -- *.tar.gz *.tgz *.crate *.whl *.jar > SHA256SUMS
+          sha256sum -- *.tar.gz *.tgz *.crate *.whl *.jar *.debug > SHA256SUMS
       - uses: actions/upload-artifact@v4
         with:
           name: packages

@@ -2,16 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use futures::{StreamExt as _, stream};
 use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 use skerry_channel::subscription::Subscription;
 use skerry_tests::cities::{Line, Mesh, city, replica};
 use skerry_tests::crowd::Crowd;
-use skerry_tests::processes::{Binaries, Cluster, http, http_client, memory, metrics, until};
-use tokio::runtime::Builder;
+use skerry_tests::processes::{Binaries, Cluster, http, memory, metrics, until};
 
 use super::clients::{Load, run};
+use super::documents::send;
 use super::postgres::Postgres;
 
 const DOCUMENTS: usize = 100_000;
@@ -21,15 +20,6 @@ const NAMES: [&str; 2] = ["berlin", "munich"];
 /// About 200 bytes that cannot be compressed much.
 fn text(number: usize) -> String {
     (0..3).map(|part| blake3::hash(format!("{number}/{part}").as_bytes()).to_string()).collect()
-}
-
-/// Sends requests, 64 at a time. Each has a method, a URL and a body.
-fn send(requests: impl Iterator<Item = (Method, String, Value)>) {
-    let client = http_client().build().unwrap();
-    let sent = stream::iter(requests).for_each_concurrent(64, async |(method, url, body)| {
-        client.request(method, url).json(&body).send().await.unwrap().error_for_status().unwrap();
-    });
-    Builder::new_current_thread().enable_all().build().unwrap().block_on(sent);
 }
 
 struct Pair {
@@ -66,7 +56,11 @@ impl Pair {
         for &side in sides {
             let key = |number: usize| format!("{}-{number}", if number.is_multiple_of(100) { 0 } else { side });
             let put = |number| {
-                (Method::PUT, self.at(side, "load", &key(number)), json!({ "text": text(number + side * DOCUMENTS) }))
+                (
+                    Method::PUT,
+                    self.at(side, "load", &key(number)),
+                    Some(json!({ "text": text(number + side * DOCUMENTS) })),
+                )
             };
             send((0..DOCUMENTS).map(put));
         }
@@ -120,8 +114,9 @@ fn pglogical() -> ([Postgres; 2], [Line; 2]) {
 fn measure_increments_and_a_backlog_beside_pglogical() {
     let pair = Pair::start(Duration::ZERO);
     send(
-        (0..2 * INCREMENTS)
-            .map(|number| (Method::POST, pair.at(number % 2, "visitors", "door/operations"), json!({ "inc": 1 }))),
+        (0..2 * INCREMENTS).map(|number| {
+            (Method::POST, pair.at(number % 2, "visitors", "door/operations"), Some(json!({ "inc": 1 })))
+        }),
     );
     pair.until_equal();
     let counts =
@@ -224,7 +219,7 @@ fn measure_how_often_a_change_reaches_each_of_five_clusters() {
     send((0..CHANGES as usize).map(|number| {
         let kilobyte: String = (0..5).map(|part| text(5 * number + part)).collect();
         let at = format!("{}/v1/collections/load/documents/{number}", mesh.url(number % 5));
-        (Method::PUT, at, json!({ "text": kilobyte }))
+        (Method::PUT, at, Some(json!({ "text": kilobyte })))
     }));
     mesh.until_current();
     let count = |how: &str| -> f64 {
@@ -244,7 +239,7 @@ fn measure_a_comparison_and_the_list_of_many_edges() {
     pair.catch_up(&[0], || {});
     let steer = |command| pair.clusters[1].cli(&["replica", command, NAMES[0]]).unwrap();
     steer("pause");
-    send((0..10).map(|number| (Method::PUT, pair.at(0, "load", &format!("0-{number}")), json!({}))));
+    send((0..10).map(|number| (Method::PUT, pair.at(0, "load", &format!("0-{number}")), Some(json!({})))));
     steer("recopy");
     let (began, before) = (Instant::now(), pair.line.bytes());
     steer("resume");

@@ -4,8 +4,11 @@ use std::io::{BufWriter, Write as _};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
+use futures::{StreamExt as _, stream};
+use reqwest::Method;
 use serde_json::{Value, json};
-use skerry_tests::processes::{Binaries, Cluster, http};
+use skerry_tests::processes::{Binaries, Cluster, http, http_client};
+use tokio::runtime::Builder;
 
 pub(super) const DOCUMENT_BYTES: usize = 200;
 /// After this many documents the texts repeat, far apart for any compression.
@@ -17,6 +20,18 @@ pub(super) fn ask(url: &str, method: &str, body: Option<&Value>) -> Value {
     let (status, answer) = http(url, method, body).unwrap();
     assert!(status < 300, "{status}: {answer}");
     answer
+}
+
+/// Sends requests, 64 at a time. Each has a method, a URL and perhaps a body.
+pub(super) fn send(requests: impl Iterator<Item = (Method, String, Option<Value>)>) {
+    let client = http_client().build().unwrap();
+    let sent = stream::iter(requests).for_each_concurrent(64, async |(method, url, body)| {
+        let request = client.request(method, url);
+        let request = if let Some(body) = body { request.json(&body) } else { request };
+        // A connection is used again only after its response has been read.
+        request.send().await.unwrap().error_for_status().unwrap().bytes().await.unwrap();
+    });
+    Builder::new_current_thread().enable_all().build().unwrap().block_on(sent);
 }
 
 /// Random hexadecimal digits.

@@ -79,6 +79,8 @@ mod time;
 #[cfg(test)]
 mod tokens;
 #[cfg(test)]
+mod training;
+#[cfg(test)]
 mod transactions;
 #[cfg(test)]
 mod waiting;

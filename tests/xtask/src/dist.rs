@@ -4,6 +4,8 @@
 //!
 //! The C library is musl. A static glibc would still load modules of the system to resolve host names, and can crash in them.
 
+mod compile;
+
 use std::collections::BTreeSet;
 use std::env::consts::ARCH;
 use std::fs::{self, File};
@@ -16,8 +18,9 @@ use sha2::{Digest, Sha256};
 use skerry_toolchain::program::{self, execute};
 use tar::{Builder, HeaderMode};
 
+use crate::programs::{self, EDGE, PROGRAMS};
+
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-const PROGRAMS: [&str; 2] = ["skerry", "skerry-edge"];
 /// Where each shell looks for the completions of PROGRAM, below /usr/share.
 const SHELLS: [(&str, &str); 3] = [
     ("bash", "bash-completion/completions/PROGRAM"),
@@ -53,7 +56,7 @@ const UNPUBLISHED: [&str; 9] = [
     "skerry-stock",
 ];
 /// The endings of the files that a release publishes.
-const ENDINGS: [&str; 3] = [".tar.gz", ".tgz", ".crate"];
+const ENDINGS: [&str; 4] = [".tar.gz", ".tgz", ".crate", ".debug"];
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -63,6 +66,12 @@ pub(crate) struct Arguments {
     /// Pack the programs in this folder, instead of building them with musl
     #[arg(long, value_name = "FOLDER")]
     programs: Option<PathBuf>,
+    /// The target of the programs. Only one with musl gives programs that run on every Linux
+    #[arg(long, value_name = "TUPLE", default_value_t = format!("{ARCH}-unknown-linux-musl"))]
+    target: String,
+    /// Compile `skerry` with profile-guided optimization. Needs `rustup component add llvm-tools`, or LLVM_PROFDATA
+    #[arg(long, conflicts_with = "programs")]
+    pgo: bool,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -82,6 +91,16 @@ pub(crate) enum Error {
     Failed { program: String, output: String },
     #[error(transparent)]
     Program(#[from] program::Error),
+    #[error(transparent)]
+    Build(#[from] programs::Error),
+    #[error(
+        "Rust lacks the target {0}: use `rustup target add {0}`. One with musl also needs musl-gcc (Debian: musl-tools)"
+    )]
+    NoTarget(String),
+    #[error("cannot train the program")]
+    Training(#[from] crate::load::Error),
+    #[error("{} does not run: use `rustup component add llvm-tools`, or name llvm-profdata in LLVM_PROFDATA", .0.display())]
+    NoProfileTool(PathBuf),
     #[error("cannot read or write {}", path.display())]
     File { path: PathBuf, source: io::Error },
 }
@@ -98,7 +117,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, Error> {
     fs::create_dir_all(&dist).map_err(at(&dist))?;
     for part in &arguments.only {
         match part {
-            Part::Programs => pack_programs(&dist, arguments.programs.as_deref())?,
+            Part::Programs => pack_programs(&dist, arguments)?,
             Part::Edge => pack_edge(&dist)?,
             Part::Crates => pack_crates(&dist)?,
         }
@@ -140,19 +159,14 @@ fn pack_crates(dist: &Path) -> Result<(), Error> {
     crates.try_for_each(|file| copy(&file, &dist.join(file.file_name().unwrap_or_default())))
 }
 
-fn pack_programs(dist: &Path, given: Option<&Path>) -> Result<(), Error> {
-    let target = format!("{ARCH}-unknown-linux-musl");
+fn pack_programs(dist: &Path, Arguments { programs, target, pgo, .. }: &Arguments) -> Result<(), Error> {
     // The Containerfile takes the programs from here.
     let folder = dist.join("skerry");
-    let built = match given {
-        Some(given) => given.to_owned(),
-        None => {
-            let built = build(&target)?;
-            copy(Path::new("/usr/share/doc/musl/copyright"), &folder.join("share/doc/skerry/LICENSE-musl"))?;
-            built
-        }
-    };
-    for program in PROGRAMS {
+    let built = programs.clone().map_or_else(|| compile::programs(target, *pgo), Ok)?;
+    if programs.is_none() && target.ends_with("-musl") {
+        copy(Path::new("/usr/share/doc/musl/copyright"), &folder.join("share/doc/skerry/LICENSE-musl"))?;
+    }
+    for program in PROGRAMS.map(|program| program.name) {
         check_no_test_switches(&built.join(program))?;
         copy(&built.join(program), &folder.join("bin").join(program))?;
         let manual = folder.join("share/man/man1");
@@ -163,6 +177,8 @@ fn pack_programs(dist: &Path, given: Option<&Path>) -> Result<(), Error> {
             write(&folder.join("share").join(place.replace("PROGRAM", program)), script.as_bytes())?;
         }
     }
+    let symbols = dist.join(format!("{}-{VERSION}-{ARCH}-linux.debug", EDGE.name));
+    execute(Command::new("deploy/split-symbols").arg(folder.join("bin").join(EDGE.name)).arg(symbols))?;
     // The Containerfile copies this folder, because an image without a shell cannot create folders.
     write(&dist.join("empty/.keep"), &[])?;
     for (from, to) in FILES {
@@ -171,8 +187,7 @@ fn pack_programs(dist: &Path, given: Option<&Path>) -> Result<(), Error> {
     for page in files_below(Path::new("docs"))? {
         copy(&page, &folder.join("share/doc/skerry").join(&page))?;
     }
-    let licences =
-        output(Command::new("node").args(["deploy/npm/licences.js", &target, "skerry-host", "skerry-edge"]))?;
+    let licences = output(Command::new("node").args(["deploy/npm/licences.js", target, "skerry-host", "skerry-edge"]))?;
     write(&folder.join("share/doc/skerry/THIRD-PARTY-LICENSES"), licences.as_bytes())?;
     let toolchain = PathBuf::from(output(Command::new("rustc").args(["--print", "sysroot"]))?.trim_end());
     let licence = toolchain.join("share/doc/rust/COPYRIGHT-library.html");
@@ -181,32 +196,6 @@ fn pack_programs(dist: &Path, given: Option<&Path>) -> Result<(), Error> {
     let name = format!("skerry-{VERSION}-{ARCH}-linux");
     pack(&folder, &name, &dist.join(format!("{name}.tar.gz")))?;
     Ok(execute(Command::new("node").arg("deploy/npm/pack.js").arg(&folder).arg(VERSION).arg(dist))?)
-}
-
-/// Builds both programs, and returns the folder that contains them.
-fn build(target: &str) -> Result<PathBuf, Error> {
-    let home = std::env::home_dir().unwrap_or_default();
-    let cargo_home = std::env::var_os("CARGO_HOME").map_or_else(|| home.join(".cargo"), PathBuf::from);
-    let here = std::env::current_dir().map_err(at(Path::new(".")))?;
-    // Error messages of the programs name source files. They must not depend on where the sources are.
-    let flags = format!(
-        "--cfg tokio_unstable --remap-path-prefix={}=/cargo --remap-path-prefix={}=/skerry",
-        cargo_home.display(),
-        here.display()
-    );
-    let mut cargo = crate::cargo();
-    cargo.args(["build", "--profile", "dist", "--locked", "--target", target]);
-    cargo.args(["--package", "skerry-host", "--package", "skerry-edge", "--bins"]);
-    // The C compiler writes this time into mimalloc, instead of the time of the build.
-    cargo.env("SOURCE_DATE_EPOCH", std::env::var_os("SOURCE_DATE_EPOCH").unwrap_or_else(|| "0".into()));
-    let status = cargo.env("RUSTFLAGS", flags).status();
-    let status = status.map_err(|source| Error::Run { program: "cargo".to_owned(), source })?;
-    if !status.success() {
-        let output = format!("see above; it needs `rustup target add {target}` and musl-gcc (Debian: musl-tools)");
-        return Err(Error::Failed { program: "cargo build".to_owned(), output });
-    }
-    let built = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| PathBuf::from("target"), PathBuf::from);
-    Ok(built.join(target).join("dist"))
 }
 
 /// Fails if a program has the variables with which tests disable protocol rules or imitate the next release.

@@ -4,6 +4,17 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use crate::programs::{self, CORE, EDGE, Program};
+
+/// The measurements that need a further program, which embeds an edge as the shared library does.
+const EMBEDDED: [(&str, Program); 2] = [
+    ("measure_languages", Program { name: "skerry-ffi-baseline", package: "skerry-ffi", ..EDGE }),
+    (
+        "measure_beside_sqlite",
+        Program { name: "skerry-ffi-sqlite", package: "skerry-ffi", features: "sqlite-bench", ..EDGE },
+    ),
+];
+
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     /// The etcd binary [default: etcd on the PATH]
@@ -18,9 +29,12 @@ pub(crate) struct Arguments {
     /// An earlier build of skerry, with its skerry-edge in the same folder. `speed` measures it too
     #[arg(long, value_name = "FILE")]
     before: Option<PathBuf>,
-    /// The profile that Skerry is built with
-    #[arg(long, default_value = "dist")]
-    profile: String,
+    /// Build all programs with this profile [default: each with that of its package]
+    #[arg(long)]
+    profile: Option<String>,
+    /// Measure the programs in this folder, instead of building them
+    #[arg(long, value_name = "FOLDER", conflicts_with = "profile")]
+    programs: Option<PathBuf>,
     /// Measure only this part of the main table: beside CouchDB, beside etcd, with many documents, queries beside
     /// MongoDB and CouchDB, or puts with indexes and live queries
     #[arg(long, value_parser = ["edge", "requests", "size", "queries", "indexes"])]
@@ -38,27 +52,16 @@ pub(crate) struct Arguments {
 pub(crate) enum Error {
     #[error("cannot run cargo")]
     Cargo(#[source] std::io::Error),
-    #[error("the build failed")]
-    Build,
+    #[error(transparent)]
+    Build(#[from] programs::Error),
     #[error("a measurement failed: see the output above")]
     Failed,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<String, Error> {
-    let Arguments { etcd, couchdb, mongod, before, profile, part, documents, only } = arguments;
-    let cargo = |arguments: &[&str], variables: &[(&str, OsString)]| {
-        let mut cargo = crate::cargo();
-        cargo.args(arguments).envs(variables.iter().cloned()).status().map_err(Error::Cargo)
-    };
-    if !cargo(&["build", "--profile", profile, "--package", "skerry-host", "--package", "skerry-edge"], &[])?.success()
-    {
-        return Err(Error::Build);
-    }
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the crate lies two folders deep");
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from);
-    let binary = target.join(if profile == "dev" { "debug" } else { profile }).join("skerry");
-    let mut variables = vec![("SKERRY_BINARY", binary.into_os_string())];
-    variables.extend(etcd.as_ref().map(|etcd| ("SKERRY_ETCD", OsString::from(etcd))));
+    let Arguments { etcd, couchdb, mongod, before, profile, programs, part, documents, only } = arguments;
+    let folder = programs.clone().map_or_else(|| build(profile.as_deref(), only), Ok)?;
+    let mut variables = Vec::from_iter(etcd.as_ref().map(|etcd| ("SKERRY_ETCD", OsString::from(etcd))));
     variables.extend(part.as_ref().map(|part| ("SKERRY_PART", OsString::from(part))));
     variables.extend(documents.map(|count| ("SKERRY_DOCUMENTS", OsString::from(count.to_string()))));
     for (name, path) in [("SKERRY_BEFORE", before), ("SKERRY_COUCHDB", couchdb), ("SKERRY_MONGOD", mongod)] {
@@ -66,7 +69,25 @@ pub(crate) fn run(arguments: &Arguments) -> Result<String, Error> {
         let path = path.as_deref().map(std::path::absolute).transpose().map_err(Error::Cargo)?;
         variables.extend(path.map(|path| (name, path.into_os_string())));
     }
-    let tests = ["test", "--workspace", "--test", "load", "--", "--ignored", "--nocapture", "--test-threads=1", only];
-    let measured = cargo(&tests, &variables)?;
-    if measured.success() { Ok("all measurements are done".to_owned()) } else { Err(Error::Failed) }
+    measure(&folder, only, variables)?;
+    Ok("all measurements are done".to_owned())
+}
+
+/// Builds the programs that the measurements need, and returns their folder.
+fn build(profile: Option<&str>, only: &str) -> Result<PathBuf, programs::Error> {
+    let folder = programs::target_folder().join("measured");
+    let embedded = EMBEDDED.into_iter().filter(|(measurement, _)| measurement.contains(only));
+    for program in [CORE, EDGE].into_iter().chain(embedded.map(|(_, program)| program)) {
+        Program { profile: profile.unwrap_or(program.profile), ..program }.build(crate::cargo(), None, &folder)?;
+    }
+    Ok(folder)
+}
+
+/// Runs the measurements whose names contain `only`, with the programs in a folder.
+pub(crate) fn measure(programs: &Path, only: &str, variables: Vec<(&str, OsString)>) -> Result<(), Error> {
+    let core = std::path::absolute(programs.join(CORE.name)).map_err(Error::Cargo)?;
+    let mut cargo = crate::cargo();
+    cargo.args(["test", "--workspace", "--test", "load", "--", "--ignored", "--nocapture", "--test-threads=1", only]);
+    let measured = cargo.env("SKERRY_BINARY", core).envs(variables).status().map_err(Error::Cargo)?;
+    if measured.success() { Ok(()) } else { Err(Error::Failed) }
 }

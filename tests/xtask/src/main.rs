@@ -11,6 +11,7 @@ mod features;
 mod flaws;
 mod load;
 mod prebuilt;
+mod programs;
 mod rooms;
 mod sim;
 #[cfg(test)]

@@ -15,7 +15,14 @@ use super::postgres::Postgres;
 
 const DOCUMENTS: usize = 100_000;
 const INCREMENTS: usize = 10_000;
-const NAMES: [&str; 2] = ["berlin", "munich"];
+pub(super) const NAMES: [&str; 2] = ["berlin", "munich"];
+
+/// Waits until each of two linked clusters, whose names are [`NAMES`], has all changes of the other.
+pub(super) fn until_equal(clusters: [&Cluster; 2]) {
+    for (cluster, other) in clusters.into_iter().zip(NAMES.iter().rev()) {
+        until("no lag", || (replica(&cluster.url(0), other)["lag_changes"] == 0).then_some(()));
+    }
+}
 
 /// About 200 bytes that cannot be compressed much.
 fn text(number: usize) -> String {
@@ -36,18 +43,12 @@ impl Pair {
         let line = Line::delayed(&clusters[0].url(0), delay);
         clusters[1].cli(&["replica", "link", &line.url()]).unwrap();
         let pair = Self { clusters, line };
-        pair.until_equal();
+        until_equal(pair.clusters.each_ref());
         pair
     }
 
     fn at(&self, side: usize, collection: &str, key: &str) -> String {
         format!("{}/v1/collections/{collection}/documents/{key}", self.clusters[side].url(0))
-    }
-
-    fn until_equal(&self) {
-        for (cluster, other) in self.clusters.iter().zip(NAMES.iter().rev()) {
-            until("no lag", || (replica(&cluster.url(0), other)["lag_changes"] == 0).then_some(()));
-        }
     }
 
     /// Writes documents while the link is paused. Returns the time from the end of the pause until both have all.
@@ -73,7 +74,7 @@ impl Pair {
                 let last = self.at(1 - side, "load", &format!("{side}-{}", DOCUMENTS - 1));
                 until("the last document", || (http(&last, "GET", None).ok()?.0 == 200).then_some(()));
             }
-            self.until_equal();
+            until_equal(self.clusters.each_ref());
             began.elapsed()
         })
     }
@@ -118,7 +119,7 @@ fn measure_increments_and_a_backlog_beside_pglogical() {
             (Method::POST, pair.at(number % 2, "visitors", "door/operations"), Some(json!({ "inc": 1 })))
         }),
     );
-    pair.until_equal();
+    until_equal(pair.clusters.each_ref());
     let counts =
         [0, 1].map(|side| http(&pair.at(side, "visitors", "door"), "GET", None).unwrap().1["value"].to_string());
     let before = pair.line.bytes();
@@ -244,7 +245,7 @@ fn measure_a_comparison_and_the_list_of_many_edges() {
     let (began, before) = (Instant::now(), pair.line.bytes());
     steer("resume");
     until("the last document", || (http(&pair.at(1, "load", "0-9"), "GET", None).ok()?.1 == json!({})).then_some(()));
-    pair.until_equal();
+    until_equal(pair.clusters.each_ref());
     let (time, bytes) = (began.elapsed(), pair.line.bytes() - before);
     println!("{DOCUMENTS} documents of which 10 differ are compared in {time:.1?}, with {bytes} bytes");
     drop(pair);

@@ -1,12 +1,13 @@
 //! The load from which `cargo xtask dist --pgo` learns which code of `skerry` is hot. Code that it leaves out is optimized for size,
-//! so it has each kind of frequent work. It shares neither documents nor load generators with the measurements.
+//! so it has each kind of frequent work. Its documents and queries differ from those of the measurements.
 
 use reqwest::Method;
 use serde_json::{Value, json};
-use skerry_tests::cities::{city, replica};
-use skerry_tests::processes::{Binaries, Cluster, Edge, until};
+use skerry_tests::cities::city;
+use skerry_tests::processes::{Binaries, Cluster, Edge};
 use skerry_tests::tills::{Till, sync_all};
 
+use super::clusters::{NAMES, until_equal};
 use super::documents::{random_text, send};
 
 const NODES: usize = 3;
@@ -23,8 +24,8 @@ const COLLECTIONS: [(&str, &str); 2] = [("open", "lww"), ("closed", "strict")];
 #[test]
 #[ignore = "`cargo xtask dist --pgo` runs it"]
 fn measure_which_code_is_hot() {
-    let mut cluster = city(Binaries::release(), "north", NODES, SHARDS);
-    let mut linked = city(Binaries::release(), "south", 1, SHARDS);
+    let mut cluster = city(Binaries::release(), NAMES[0], NODES, SHARDS);
+    let mut linked = city(Binaries::release(), NAMES[1], 1, SHARDS);
     for (name, policy) in COLLECTIONS {
         cluster.cli(&["collection", "create", name, "--policy", policy]).unwrap();
         cluster.cli(&["index", "create", name, "by-team", "--fields", "team,hours"]).unwrap();
@@ -37,18 +38,12 @@ fn measure_which_code_is_hot() {
     sync_edges(&cluster);
     eprintln!("training: a link");
     linked.cli(&["replica", "link", &cluster.url(0)]).unwrap();
-    until_equal(&cluster, &linked);
+    until_equal([&cluster, &linked]);
     send((0..TICKETS).map(|number| (Method::PUT, at(&linked, "open", TICKETS + number), Some(ticket(number)))));
-    until_equal(&cluster, &linked);
+    until_equal([&cluster, &linked]);
     // A process writes its counts only if it ends by itself.
     assert!(linked.node(0).stop());
     (0..NODES).for_each(|node| assert!(cluster.node(node).stop()));
-}
-
-fn until_equal(north: &Cluster, south: &Cluster) {
-    for (cluster, other) in [(north, "south"), (south, "north")] {
-        until("no lag", || (replica(&cluster.url(0), other)["lag_changes"] == 0).then_some(()));
-    }
 }
 
 fn ticket(number: u32) -> Value {

@@ -54,7 +54,7 @@ pub(crate) enum Error {
     Cargo(#[source] std::io::Error),
     #[error(transparent)]
     Build(#[from] programs::Error),
-    #[error("a measurement failed: see the output above")]
+    #[error("the load has failed: see the output above")]
     Failed,
 }
 

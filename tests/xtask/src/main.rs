@@ -14,6 +14,7 @@ mod prebuilt;
 mod programs;
 mod rooms;
 mod sim;
+mod sizes;
 #[cfg(test)]
 mod tiers;
 
@@ -40,6 +41,8 @@ enum Command {
     Load(load::Arguments),
     /// Run simulated clusters: many seeds, or a single one again
     Sim(sim::Arguments),
+    /// Build the programs and the shared library as for a release, and compare their sizes with the budgets
+    Sizes,
 }
 
 fn main() -> ExitCode {
@@ -51,6 +54,7 @@ fn main() -> ExitCode {
         Command::Flaws => flaws::run().map_err(|error| sentence(&error)),
         Command::Load(arguments) => load::run(&arguments).map_err(|error| sentence(&error)),
         Command::Sim(arguments) => sim::run(&arguments).map_err(|error| sentence(&error)),
+        Command::Sizes => sizes::run().map_err(|error| sentence(&error)),
     };
     match outcome {
         Ok(report) => {

@@ -1,4 +1,4 @@
-//! The programs of a release, and the Cargo profile of each.
+//! The programs and the shared library of a release, and the Cargo profile of each.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,6 +8,7 @@ use skerry_toolchain::program::{self, execute};
 
 #[derive(Clone, Copy)]
 pub(crate) struct Program<'a> {
+    /// The name of the built file.
     pub(crate) name: &'a str,
     pub(crate) package: &'a str,
     /// In addition to the default ones.
@@ -18,6 +19,7 @@ pub(crate) struct Program<'a> {
 pub(crate) const CORE: Program = Program { name: "skerry", package: "skerry-host", features: "", profile: "dist" };
 pub(crate) const EDGE: Program =
     Program { name: "skerry-edge", package: "skerry-edge", features: "", profile: "device" };
+pub(crate) const LIBRARY: Program = Program { name: "libskerry_ffi.so", package: "skerry-ffi", ..EDGE };
 pub(crate) const PROGRAMS: [Program; 2] = [CORE, EDGE];
 
 #[derive(Debug, thiserror::Error)]
@@ -32,7 +34,12 @@ impl Program<'_> {
     /// Builds the program for a target or for this machine, and copies it into a folder.
     pub(crate) fn build(&self, mut cargo: Command, target: Option<&str>, folder: &Path) -> Result<(), Error> {
         cargo.args(["build", "--locked", "--profile", self.profile, "--package", self.package]);
-        cargo.args(["--bin", self.name, "--features", self.features]);
+        cargo.args(["--features", self.features]);
+        if self.name == LIBRARY.name {
+            cargo.arg("--lib");
+        } else {
+            cargo.args(["--bin", self.name]);
+        }
         cargo.args(target.into_iter().flat_map(|target| ["--target", target]));
         execute(&mut cargo).map_err(|source| Error::Cargo { name: self.name.to_owned(), source })?;
         let of_profile = if self.profile == "dev" { "debug" } else { self.profile };

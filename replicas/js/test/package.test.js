@@ -14,7 +14,7 @@ import * as support from "./support/index.js";
 
 const { defer, launchChromium, PACKAGE, startCore, until } = support;
 
-const DOWNLOAD_BYTES_MAX = 2_200_000;
+const DOWNLOAD_BYTES_MAX = 2_000_000;
 const VITE = join(PACKAGE, "node_modules/vite/bin/vite.js");
 
 const scope = support.fileScope();
@@ -93,7 +93,7 @@ test("the types compile in a strict project without those of Node", async () => 
   await run(process.execPath, join(PACKAGE, "node_modules/typescript/bin/tsc"), ...options, "types.ts");
 });
 
-test("a page without plugins and schemas downloads at most 2.2 MB with gzip", async (t) => {
+test("a page without plugins and schemas downloads at most 2 MB with gzip", async (t) => {
   const site = await startSite(t);
   const core = await startCore(t, { origins: [site.url] });
   await core.createCollection("notes", "json");

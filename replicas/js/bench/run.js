@@ -63,9 +63,13 @@ async function measure(owner, system, documents) {
   figures["single write with default settings, ms"] = await run("write");
   figures["single durable write, ms"] = await run("writeDurably");
   figures["memory, MiB"] = (await memoryMiB(page.context())) - emptyMiB;
-  figures["storage, MiB"] = await page.evaluate(async () => (await navigator.storage.estimate()).usage / 2 ** 20);
+  const storageMiB = () => page.evaluate(async () => (await navigator.storage.estimate()).usage / 2 ** 20);
+  // Chromium rounds the size of an open file up to a power of two.
+  figures["storage while open, MiB"] = await storageMiB();
   await page.reload();
   figures["open after a reload, ms"] = await run("reopen");
+  await run("close");
+  figures["storage after closing, MiB"] = await storageMiB();
   return figures;
 }
 

@@ -18,6 +18,7 @@ export async function connect(server) {
     push: () => notes.replicate.to(server, REPLICATION),
     copy: () => notes.replicate.from(server, REPLICATION),
     index: () => notes.createIndex({ index: { fields } }),
+    close: () => notes.close(),
     async page(owner, limit) {
       const { docs, warning } = await notes.find({ selector: { owner, created: { $gte: 0 } }, sort: fields, limit });
       if (warning) throw new Error(warning);

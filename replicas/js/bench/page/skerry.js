@@ -27,6 +27,7 @@ export async function connect(server) {
     copy: () => syncUntil(({ copied }) => copied),
     // The index comes from the core, and the copy fills it.
     index: () => notes.find({ sort: ["owner", "created"], limit: 1 }),
+    close: () => edge.close(),
     async page(owner, limit) {
       const { documents } = await notes.find({ where: { owner }, sort: ["created"], limit });
       return documents.map(({ value }) => value);

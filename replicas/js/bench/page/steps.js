@@ -11,6 +11,7 @@ import { note, WORDS } from "./notes.js";
  * @property {() => Promise<unknown>} copy
  * @property {() => Promise<unknown>} index Waits until the index has all documents.
  * @property {(owner: string, limit: number) => Promise<{ owner: string }[]>} page
+ * @property {() => Promise<unknown>} close
  */
 
 const WRITTEN_TOGETHER = 1000;
@@ -51,6 +52,7 @@ async function open() {
 const steps = {
   create: () => timed(open),
   reopen: () => timed(() => open().then(async () => expect(Boolean(await database.get(note(0).key)), true))),
+  close: () => timed(database.close),
   async load(documents) {
     // An edge learns of its collections from the server.
     await database.copy();

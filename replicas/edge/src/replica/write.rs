@@ -285,9 +285,7 @@ impl Replica {
         };
         let Some(delta) = delta else { return unchanged(target) };
         let present = stored.head.as_ref().map_or(Epoch::default(), |head| head.epoch);
-        // A write to a committed view builds on no unsent change.
-        let is_committed = shown.is_some_and(|shown| shown.state == VersionState::Committed);
-        let epoch = self.past_epoch(&target.place)?.filter(|_| !is_committed).unwrap_or(present);
+        let epoch = self.epoch_of_write(&target.place, shown, present)?;
         let (DocumentId { collection, key }, sequence) = (target.place.clone(), self.next_sequence(target.shard));
         let change = frame(&Change { sequence, collection, key, epoch, time_ms, delta, original: None }, marks)?;
         let outcome = match &document {
@@ -376,16 +374,23 @@ impl Replica {
         Ok(Written::new(change, Shown::from(provisional).stamp(&self.known, &target.collection)))
     }
 
-    /// The epoch of the last unsent change to a document. A later change builds on it, and belongs to the same epoch, even if
-    /// the document has come in the next one. Then the core refuses both, and both are reapplied.
-    fn past_epoch(&self, place: &DocumentId) -> Result<Option<Epoch>, Error> {
-        let last = self.outbox.last_of(place);
+    /// The epoch of a write to the view `shown`. The write builds on the last unsent change to the document, and belongs to the same
+    /// epoch, even if the document has come in the later epoch `present`. Then the core refuses both, and both are reapplied.
+    pub(super) fn epoch_of_write(
+        &self,
+        place: &DocumentId,
+        shown: Option<&Shown>,
+        present: Epoch,
+    ) -> Result<Epoch, Error> {
+        // A write to a committed view builds on no unsent change.
+        let is_committed = shown.is_some_and(|shown| shown.state == VersionState::Committed);
+        let last = self.outbox.last_of(place).filter(|_| !is_committed);
         let last = last.filter(|pending| pending.phase == PendingPhase::Waiting);
         let entry = last
             .map(|pending| self.outbox.entry(&self.table, pending.slot))
             .transpose()?
             .filter(|entry| !entry.covered);
-        Ok(entry.map(|entry| entry.change()).transpose()?.map(|change| change.epoch))
+        Ok(entry.map(|entry| entry.change()).transpose()?.map_or(present, |change| change.epoch))
     }
 
     /// Whether a write belongs to a new document in place of a deleted one. `shown` is what the writer saw.

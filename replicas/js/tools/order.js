@@ -23,13 +23,13 @@ const FUNCTION_NAMES = 1;
  * @typedef {object} Code The body of a function.
  * @property {number} index
  * @property {Buffer} bytes
- * @property {Phrase[]} phrases Those that can affect the order.
+ * @property {Phrase[]} phrases The function's phrases that can affect the order.
  * @property {number} recent The number of these phrases that are in the window.
  */
 
 /**
  * @typedef {object} Phrase
- * @property {Code[]} users
+ * @property {Code[]} users The functions that contain the phrase.
  * @property {number} recent The number of users that are in the window.
  */
 

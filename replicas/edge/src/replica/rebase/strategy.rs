@@ -159,6 +159,7 @@ impl Replica {
         // A further save no longer builds on a creation once it is merged with the core's document.
         let marks = self.marks_of(entry, entry.saw_no_document() || !is_by_content || head.is_none());
         let recreates = entry.recreates || (is_by_content && head.is_some_and(|head| head.view.is_none()));
+        // A retry is a write to the view, so it builds on the document's unsent changes.
         let epoch = if mode == Mode::Retry {
             self.epoch_of_write(place, self.stored(place)?.shown().as_ref(), epoch)?
         } else {

@@ -195,7 +195,9 @@ impl Replica {
             Err(_) if entry.replayed => Ok(PendingMerge::Refused),
             // The change builds on the creation that has lost.
             Err(_) if !may_reapply => Ok(PendingMerge::Refused),
-            Err(_) if entry.ties.transaction.is_some() || self.departed.contains(place) => Ok(PendingMerge::Refused),
+            Err(_) if entry.ties.transaction.is_some() => Ok(PendingMerge::Refused),
+            // The document has left the selectors, with the history that the change builds on.
+            Err(_) if present.is_none() && self.is_selected_by_content(place) => Ok(PendingMerge::Refused),
             Err(error) => {
                 tracing::warn!(
                     collection = place.collection.get(), key = %place.key, position = pending.slot.position, %error,

@@ -1,5 +1,5 @@
-//! An edge for programs without a tokio runtime. Its calls block, and reads run on the calling thread. Writes and the sync have threads of
-//! their own. Do not use it within a tokio runtime.
+//! An edge for programs without a tokio runtime. Its calls block. Reads and most writes run on the calling thread, and the sync has
+//! threads of its own. Do not use it within a tokio runtime.
 
 use std::io;
 use std::io::Read as _;

@@ -4,6 +4,7 @@
 //!
 //! A step that calls a plugin runs on a thread of the scheduler. It needs the replica to prepare its dry run, and again for its real
 //! run. If the owner is idle, that thread borrows the replica, because two thread switches would take longer than most steps.
+//! A caller that blocks borrows the replica for the same reason.
 
 #[cfg(not(target_family = "wasm"))]
 pub(crate) mod caller;
@@ -149,10 +150,12 @@ impl Owner {
         work: impl FnOnce(&mut Replica) -> Result<T, RequestError> + Send + 'static,
     ) -> Answer<T> {
         let (work, answered) = work_for(|replica| answer_of(work(replica)));
-        self.queue.try_send(Message::Work(work)).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => queue_full(),
-            mpsc::error::TrySendError::Closed(_) => self.not_queued(),
-        })?;
+        if let Some(work) = self.run_here_if_idle(work) {
+            self.queue.try_send(Message::Work(work)).map_err(|error| match error {
+                mpsc::error::TrySendError::Full(_) => queue_full(),
+                mpsc::error::TrySendError::Closed(_) => self.not_queued(),
+            })?;
+        }
         answered.await.map_err(|_| self.stopped_error())?
     }
 
@@ -167,14 +170,18 @@ impl Owner {
             drop(answer.send(work(replica, &mut finishes)?));
             Ok(Box::new(|| finishes.into_iter().for_each(|finish| finish())))
         });
-        let left = match self.state.upgrade().filter(|_| executor::has_own_thread()) {
-            Some(state) => state.run_if_idle(work),
-            None => Some(work),
-        };
-        if let Some(work) = left {
+        if let Some(work) = self.run_here_if_idle(work) {
             self.queue.send(Message::Work(work)).await.map_err(|_| self.stopped_error())?;
         }
         answered.await.map_err(|_| self.stopped_error())
+    }
+
+    /// Returns `work` if the owner must run it.
+    fn run_here_if_idle(&self, work: Work) -> Option<Work> {
+        match self.state.upgrade().filter(|_| executor::may_borrow_replica()) {
+            Some(state) => state.run_if_idle(work),
+            None => Some(work),
+        }
     }
 
     /// Waits for documents whose view a plugin must compute again, and takes some. `None` when the edge has stopped.

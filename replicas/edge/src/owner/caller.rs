@@ -1,5 +1,5 @@
-//! Lets a caller that blocks do its own reads. A read from the cache takes a few microseconds, and waking another thread and being
-//! woken by it takes ten times as long. An asynchronous caller never reads by itself, because the disk could hold up its runtime.
+//! Lets a caller that blocks do its own reads and writes. A read from the cache takes a few microseconds, and waking another thread and
+//! being woken by it takes ten times as long. An asynchronous caller never does them itself, because the disk could hold up its runtime.
 
 use tokio::runtime::Runtime;
 
@@ -17,4 +17,9 @@ pub fn block_on<T>(runtime: &Runtime, work: impl Future<Output = T>) -> T {
 
 pub(super) fn may_block() -> bool {
     MAY_BLOCK.try_with(|()| ()).is_ok()
+}
+
+/// A write may need the whole stack of the owner's thread. Borrowing so large a stack would cost more than waking the owner.
+pub(super) fn may_write() -> bool {
+    may_block() && stacker::remaining_stack().is_some_and(|bytes| bytes >= SPARE_STACK_BYTES)
 }

@@ -8,7 +8,7 @@ use super::RunsOn;
 
 pub(crate) const HAS_THREADS: bool = false;
 
-pub(super) const fn has_own_thread() -> bool {
+pub(super) const fn may_borrow_replica() -> bool {
     false
 }
 

@@ -18,8 +18,12 @@ tokio::task_local! {
     static OWN_THREAD: ();
 }
 
-pub(super) fn has_own_thread() -> bool {
+fn has_own_thread() -> bool {
     OWN_THREAD.try_with(|()| ()).is_ok()
+}
+
+pub(super) fn may_borrow_replica() -> bool {
+    has_own_thread() || caller::may_write()
 }
 
 pub(super) struct Executor {

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 use tokio::runtime::Runtime;
 
 use super::*;
@@ -29,6 +29,48 @@ fn only_a_blocking_caller_reads_on_its_own_thread() {
     assert!(!spawned.unwrap());
 }
 
+/// Enough for a caller to run its own writes.
+const LARGE_STACK_BYTES: usize = 2 * limits::SPARE_STACK_BYTES;
+
+fn with_stack<T: Send>(bytes: usize, work: impl FnOnce() -> T + Send) -> T {
+    thread::scope(|scope| thread::Builder::new().stack_size(bytes).spawn_scoped(scope, work).unwrap().join().unwrap())
+}
+
+#[test]
+fn only_a_blocking_caller_with_a_large_stack_borrows_the_idle_replica() {
+    let (runtime, world) = synced_world();
+    let borrows = async || {
+        let polling = thread::current().id();
+        world.edge.owner.answer(|_| Ok(thread::current().id())).await.unwrap() == polling
+    };
+    with_stack(LARGE_STACK_BYTES, || block_on(&runtime, until("a step without the owner", borrows)));
+    for _ in 0..100 {
+        assert!(!with_stack(LARGE_STACK_BYTES, || runtime.block_on(borrows())));
+        assert!(!with_stack(limits::SPARE_STACK_BYTES / 2, || block_on(&runtime, borrows())));
+    }
+}
+
+#[test]
+fn blocking_callers_that_write_at_once_lose_no_update() {
+    const WRITERS: usize = 3;
+    const WRITES: usize = 100;
+    let (runtime, world) = synced_world();
+    let write_fields = |writer| {
+        for number in 0..WRITES {
+            let patch = Write::Patch(json!({ format!("{writer}-{number}"): true }));
+            block_on(&runtime, world.edge.write(at("shared"), patch)).unwrap();
+        }
+    };
+    block_on(&runtime, world.edge.write(at("shared"), Write::Put(Map::new()))).unwrap();
+    thread::scope(|scope| {
+        for writer in 0..WRITERS {
+            scope.spawn(move || with_stack(LARGE_STACK_BYTES, || write_fields(writer)));
+        }
+    });
+    let read = block_on(&runtime, world.edge.get(at("shared"))).unwrap();
+    assert_eq!(read.view.object().unwrap().len(), WRITERS * WRITES);
+}
+
 #[test]
 fn a_panic_in_a_read_fails_only_that_call() {
     let (runtime, world) = synced_world();
@@ -37,7 +79,7 @@ fn a_panic_in_a_read_fails_only_that_call() {
     assert_eq!(block_on(&runtime, world.edge.get(at("none"))).unwrap_err().kind, ProblemKind::DocumentNotFound);
 }
 
-/// The larger stack is just enough for the caller to keep it. An overflow would abort the process.
+/// The last stack is just enough for the caller to keep it. An overflow would abort the process.
 #[test]
 fn the_deepest_requests_fit_on_any_stack() {
     const JSON_DEPTH_MAX: usize = 128;
@@ -50,11 +92,9 @@ fn the_deepest_requests_fit_on_any_stack() {
     let call = |request: Value, body: Value| {
         let request = requests::Request::parse(&request.to_string()).unwrap();
         let body = body.to_string();
-        let [_, last] = [96 << 10, limits::CALLER_STACK_BYTES_MIN + (32 << 10)].map(|bytes| {
-            let call = || block_on(&runtime, request.call(&world.edge, &body));
-            thread::scope(|scope| thread::Builder::new().stack_size(bytes).spawn_scoped(scope, call).unwrap().join())
-        });
-        last.unwrap().map(|response| serde_json::from_str::<Value>(&response).unwrap())
+        let stacks = [LARGE_STACK_BYTES, 96 << 10, limits::CALLER_STACK_BYTES_MIN + (32 << 10)];
+        let [.., last] = stacks.map(|bytes| with_stack(bytes, || block_on(&runtime, request.call(&world.edge, &body))));
+        last.map(|response| serde_json::from_str::<Value>(&response).unwrap())
     };
     let put =
         |value: &Value| call(json!({"op": "transact"}), json!({"write": [{"put": "items/deep", "value": value}]}));

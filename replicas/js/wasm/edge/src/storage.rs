@@ -10,8 +10,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use redb::{
-    BackendError, CompactionMode, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _, StorageBackend,
-    TableDefinition, WriteTransaction,
+    BackendError, CompactionMode, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _, ReadableTableMetadata as _,
+    StorageBackend, TableDefinition, WriteTransaction,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -73,7 +73,7 @@ impl Storage {
             let mut reserve = transaction.open_table(RESERVE)?;
             if is_full {
                 reserve.pop_first()?;
-            } else if reserve.first()?.is_none() {
+            } else if reserve.is_empty()? {
                 reserve.insert(&[][..], &vec![0; RESERVE_BYTES][..])?;
             }
             Ok(())

@@ -1,5 +1,5 @@
-//! An edge for programs without a tokio runtime. Its calls block. Reads and most writes run on the calling thread, and the sync has
-//! threads of its own. Do not use it within a tokio runtime.
+//! An edge for programs without a tokio runtime. Its calls block, and reads run on the calling thread. So does a write without a plugin,
+//! if the edge is idle and the thread has 2 MiB of stack left. The sync has threads of its own. Do not use it within a tokio runtime.
 
 use std::io;
 use std::io::Read as _;
